@@ -67,6 +67,7 @@ services:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8811:8801'
     volumes:
       - eu1:/var/lib/anneal
+      - backups:/backups
 
   eu2:
     <<: *node
@@ -80,6 +81,7 @@ services:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8812:8801'
     volumes:
       - eu2:/var/lib/anneal
+      - backups:/backups
 
   eu3:
     <<: *node
@@ -93,6 +95,7 @@ services:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8813:8801'
     volumes:
       - eu3:/var/lib/anneal
+      - backups:/backups
 
   us1:
     <<: *node
@@ -106,6 +109,7 @@ services:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8821:8801'
     volumes:
       - us1:/var/lib/anneal
+      - backups:/backups
 
   us2:
     <<: *node
@@ -119,6 +123,7 @@ services:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8822:8801'
     volumes:
       - us2:/var/lib/anneal
+      - backups:/backups
 
   us3:
     <<: *node
@@ -132,6 +137,7 @@ services:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8823:8801'
     volumes:
       - us3:/var/lib/anneal
+      - backups:/backups
 
 secrets:
   # The public default is safe only while nothing else can reach the nodes' network. Otherwise use your own file.
@@ -145,3 +151,5 @@ volumes:
   us1:
   us2:
   us3:
+  # `down --volumes` deletes the backups with the data.
+  backups:

@@ -51,7 +51,7 @@ services:
     <<: *job
     network_mode: none
     environment:
-      HOSTS: n1,n2,n3,n4,n5,${PUBLISH_ADDRESS:-127.0.0.1},${PUBLISH_NAMES:-localhost}
+      HOSTS: n1,n2,n3,n4,n5,n6,${PUBLISH_ADDRESS:-127.0.0.1},${PUBLISH_NAMES:-localhost}
     entrypoint:
       - sh
       - -ec
@@ -83,6 +83,9 @@ services:
   n5:
     <<: *node
     extends: { file: docker-compose.yml, service: n5 }
+  n6:
+    <<: *node
+    extends: { file: docker-compose.yml, service: n6 }
 
   # Gives Prometheus a token that reads the metrics, but no bucket with data.
   scrape-token:
@@ -135,5 +138,7 @@ volumes:
   n3:
   n4:
   n5:
+  n6:
+  backups:
   prometheus:
   grafana:

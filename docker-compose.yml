@@ -62,7 +62,7 @@ x-environment: &environment
   ANNEAL_REPAIR__MAX_BYTES_PER_SECOND: ${REPAIR_RATE:-1GiB}
   ANNEAL_SEEDS: n1:9801,n2:9801,n3:9801,n4:9801,n5:9801
 
-# n1 to n5 have no zones. Each of three zones would hold a full copy, so a node alone in its zone would hold twice as much.
+# The nodes have no zones. Each of three zones would hold a full copy, so a node alone in its zone would hold twice as much.
 services:
   n1:
     <<: *node
@@ -77,6 +77,7 @@ services:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:6381:6379'
     volumes:
       - n1:/var/lib/anneal
+      - backups:/backups
 
   n2:
     <<: *node
@@ -90,6 +91,7 @@ services:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:6382:6379'
     volumes:
       - n2:/var/lib/anneal
+      - backups:/backups
 
   n3:
     <<: *node
@@ -103,6 +105,7 @@ services:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:6383:6379'
     volumes:
       - n3:/var/lib/anneal
+      - backups:/backups
 
   n4:
     <<: *node
@@ -116,6 +119,7 @@ services:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:6384:6379'
     volumes:
       - n4:/var/lib/anneal
+      - backups:/backups
 
   n5:
     <<: *node
@@ -129,22 +133,26 @@ services:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:6385:6379'
     volumes:
       - n5:/var/lib/anneal
+      - backups:/backups
 
-  # More nodes, which join by themselves: docker compose up --detach --scale extra=2 extra
-  # Each must leave the cluster before its container is removed.
-  extra:
+  # A sixth node, which joins by itself: COMPOSE_PROFILES=n6 docker compose up --detach
+  # It must leave the cluster before its container is removed for good.
+  n6:
     <<: *node
     profiles:
-      - extra
-    # The id is the name of the first container. A recreated container finds it in the image's anonymous volume.
-    entrypoint:
-      - sh
-      - -c
-      - id=$$(ls /var/lib/anneal); exec node bin/anneal.js start --id "$${id:-$$HOSTNAME}"
+      - n6
+    hostname: n6
     environment:
       <<: *environment
-      ANNEAL_DATA: /var/lib/anneal/{id}
+      ANNEAL_ID: n6
       ANNEAL_CLUSTER__AUTO_JOIN: 'true'
+      ANNEAL_REDIS__ADVERTISE: '${ADVERTISE_HOST:-127.0.0.1}:6386'
+    ports:
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:8806:8801'
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:6386:6379'
+    volumes:
+      - n6:/var/lib/anneal
+      - backups:/backups
 
   prometheus:
     image: prom/prometheus:v3.5.0
@@ -206,5 +214,8 @@ volumes:
   n3:
   n4:
   n5:
+  n6:
+  # All nodes share the backups. `down --volumes` deletes them with the data, so copy them out first.
+  backups:
   prometheus:
   grafana:

@@ -25,6 +25,7 @@ LABEL org.opencontainers.image.title="anneal" \
 COPY --from=build /image /
 # A new volume inherits the owner of its mount point.
 COPY --from=build --chown=1000:1000 /data /var/lib/anneal
+COPY --from=build --chown=1000:1000 /data /backups
 
 # The glibc settings return freed memory to the system sooner, and put large blocks into huge pages.
 # More threads let a node keep more disk reads in flight.

@@ -1,3 +1,5 @@
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { type CommandOutcome, runCommand, tryCommand } from './container-command.ts'
@@ -11,7 +13,9 @@ const publishAddress = process.platform === 'linux' ? '127.77.0.1' : '127.0.0.1'
 
 export const image = 'anneal:test-deploy'
 export const nodeIds = ['n1', 'n2', 'n3', 'n4', 'n5'] as const
-export type NodeId = (typeof nodeIds)[number]
+/** The nodes with the profile `n6`. */
+export const sixNodeIds = [...nodeIds, 'n6'] as const
+export type NodeId = (typeof sixNodeIds)[number]
 
 /** Runs the cluster of docker-compose.yml with its own project name, secret and address. */
 export class ComposeCluster {
@@ -20,6 +24,7 @@ export class ComposeCluster {
   secretFile: string | null = null
   /** A file that changes docker-compose.yml. */
   overrideFile: string | null = null
+  profiles: readonly string[] = []
   readonly #command: readonly string[]
 
   constructor(command: readonly string[], project: string) {
@@ -46,9 +51,32 @@ export class ComposeCluster {
 
   /** Runs the lines of a guide, with this cluster's command in place of `docker compose`. Throws at the first line that fails. */
   async runLines(lines: readonly string[]): Promise<void> {
-    for (const line of lines) {
-      const script = line.replaceAll('docker compose', this.#command.join(' '))
-      await runCommand(['sh', '-c', `exec < /dev/null; ${script}`], this.#environment)
+    const folder = await mkdtemp(join(tmpdir(), 'anneal-compose-'))
+    const starting = `docker ps -q -f label=com.docker.compose.project=${this.project} -f health=starting`
+    // The guide is for Compose v2. Version 1 has no `--wait`.
+    const wait =
+      this.#command.length > 1 ? ' --wait' : ` && while [ -n "$(${starting})" ]; do sleep 1; done`
+    const script = lines
+      .map((line) => `{ ${line.replace(' --wait', () => wait)}\n} || exit`)
+      .join('\n')
+    const shell = `cd '${folder}'; exec < /dev/null\n${script.replaceAll('docker compose', this.#command.join(' '))}`
+    await runCommand(['sh', '-c', shell], this.#environment).finally(() =>
+      rm(folder, { recursive: true })
+    )
+  }
+
+  /** Polls Prometheus until a query has these values of the label `instance`. Throws on timeout. */
+  async untilScraped(
+    query: string,
+    instances: readonly string[],
+    timeoutMs: number
+  ): Promise<void> {
+    const url = `http://${publishAddress}:9090/api/v1/query?${new URLSearchParams({ query })}`
+    for (const began = performance.now(); ; await setTimeout(pollMs)) {
+      const body = await fetch(url).then((answer) => answer.text(), String)
+      const found = [...body.matchAll(/"instance":"(.*?)"/g)].map(([, name]) => name).sort()
+      if (found.join() === instances.join()) return
+      if (performance.now() - began > timeoutMs) throw new Error(`${query} still gives ${body}`)
     }
   }
 
@@ -84,7 +112,7 @@ export class ComposeCluster {
   }
 
   url(id: NodeId, path: string): string {
-    return `http://${publishAddress}:${firstPort + nodeIds.indexOf(id)}${path}`
+    return `http://${publishAddress}:${firstPort + sixNodeIds.indexOf(id)}${path}`
   }
 
   /** Polls until the response is accepted. Throws on timeout. */
@@ -109,7 +137,9 @@ export class ComposeCluster {
 
   /** Removes everything that carries the name of this project. */
   async remove(): Promise<void> {
+    this.profiles = ['n6', 'monitoring']
     await this.try('down', '--volumes', '--remove-orphans', '--timeout', '10')
+    this.profiles = []
   }
 
   async #ask(
@@ -130,6 +160,7 @@ export class ComposeCluster {
         .concat(this.overrideFile ?? [])
         .join(delimiter),
       COMPOSE_PROJECT_NAME: this.project,
+      COMPOSE_PROFILES: this.profiles.join(),
       ANNEAL_IMAGE: image,
       ...(this.secretFile === null ? {} : { CLUSTER_SECRET_FILE: this.secretFile }),
       PUBLISH_ADDRESS: publishAddress

@@ -17,7 +17,9 @@ const regional = readOnlyYaml('docker-compose.regions.yml')
 const regionalNames = regional.at('services').keys
 const serviceOf = (name: string) =>
   (regionalNames.includes(name) ? regional : compose).at('services', name)
-const otherNames = services.keys.filter((name) => ![...nodeNames, 'extra'].includes(name))
+const otherNames = services.keys.filter((name) => !nodeNames.includes(name))
+/** The nodes that start without a profile. */
+const founders = nodeNames.slice(0, 5)
 const firstPort = 8801
 const publish = '$' + '{PUBLISH_ADDRESS:-127.0.0.1}'
 
@@ -36,36 +38,36 @@ function configOf(name: string, shell: Readonly<Record<string, string>> = {}): C
 
 const configs = nodeNames.map((name) => configOf(name))
 
-test('five nodes have each other as seeds', () => {
-  assert.deepEqual(nodeNames, ['n1', 'n2', 'n3', 'n4', 'n5'])
+test('the five founders are the seeds of every node', () => {
+  assert.deepEqual(nodeNames, ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'])
   for (const [index, config] of configs.entries()) {
     const name = nodeNames[index] ?? ''
     assert.equal(config.node.id, name)
     assert.equal(services.at(name, 'hostname').text, name)
-    assert.equal(config.cluster.expectedNodes, nodeNames.length)
+    assert.equal(config.cluster.expectedNodes, founders.length)
     const { port } = parseAddress(config.node.peer)
     assert.deepEqual(
       config.seeds,
-      nodeNames.map((seed) => `${seed}:${port}`)
+      founders.map((seed) => `${seed}:${port}`)
     )
   }
 })
 
 test('the nodes of both clusters hold equal shares of the ring', () => {
   const claimantOf = (name: string, id = name) => ({ ...configOf(name).node, id, host: id })
-  for (const names of [nodeNames, regionalNames]) {
+  for (const names of [founders, regionalNames]) {
     const { cluster, replication } = configOf(names[0] ?? '')
     let members = names.map((name) => claimantOf(name))
     let former: typeof members = []
     let table = Array.from({ length: cluster.partitions }, (): string[] => [])
-    // The extra nodes join the first cluster, one after the other.
-    for (let extras = 0; extras <= (names === nodeNames ? 4 : 0); extras++) {
+    // Copies of n6 join the first cluster, one after the other.
+    for (let extras = 0; extras <= (names === founders ? 4 : 0); extras++) {
       const next = { members, replication: replicationOf(replication) }
       table = rebalance(table, next, new Map(), former)
       const copies = members.map(({ id }) => table.filter((ids) => ids.includes(id)).length)
       assert.ok(Math.max(...copies) - Math.min(...copies) <= 1, `the nodes hold ${copies} copies`)
       former = members
-      members = [...members, claimantOf('extra', `extra-${extras}`)]
+      members = [...members, claimantOf('n6', `n${6 + extras}`)]
     }
   }
 })
@@ -85,14 +87,9 @@ test('REPAIR_RATE limits repair on every node, which otherwise has the default l
   }
 })
 
-test('extra nodes start on demand, can be scaled and join by themselves', () => {
-  const extra = services.at('extra')
-  assert.deepEqual(extra.at('profiles').texts, ['extra'])
-  for (const unique of ['ports', 'hostname', 'container_name', 'volumes']) {
-    assert.equal(extra.at(unique).value, undefined, unique)
-  }
-  assert.equal(configOf('extra').cluster.autoJoin, true)
-  assert.deepEqual(configOf('extra').seeds, configOf('n1').seeds)
+test('the sixth node starts on demand and joins by itself', () => {
+  assert.deepEqual(services.at('n6', 'profiles').texts, ['n6'])
+  assert.equal(configOf('n6').cluster.autoJoin, true)
 })
 
 test('the file for regions has a separate cluster with three copies in each of two regions', () => {
@@ -106,7 +103,10 @@ test('the file for regions has a separate cluster with three copies in each of t
     assert.deepEqual([replication.r, replication.w], ['local_quorum', 'local_quorum'])
     assert.deepEqual([cluster.expectedNodes, seeds], [6, ['eu1:9801', 'us1:9801']])
     assert.notEqual(cluster.name, configOf('n1').cluster.name)
-    assert.deepEqual(serviceOf(name).at('volumes').texts, [`${name}:${node.data}`])
+    assert.deepEqual(serviceOf(name).at('volumes').texts, [
+      `${name}:${node.data}`,
+      'backups:/backups'
+    ])
     assert.ok(regional.at('volumes').keys.includes(name))
   }
   const ports = [...nodeNames, ...regionalNames].flatMap(
@@ -140,11 +140,14 @@ test('the grace period covers the drain, and the file limit covers the connectio
   }
 })
 
-test('every data directory is a volume of its own', () => {
+test('every data directory is a volume of its own, and all nodes share another for backups', () => {
   const declared = compose.at('volumes').keys
   for (const [index, config] of configs.entries()) {
     const name = nodeNames[index] ?? ''
-    assert.deepEqual(services.at(name, 'volumes').texts, [`${name}:${config.node.data}`])
+    assert.deepEqual(services.at(name, 'volumes').texts, [
+      `${name}:${config.node.data}`,
+      'backups:/backups'
+    ])
     assert.ok(declared.includes(name))
   }
 })
@@ -187,7 +190,7 @@ test('auxiliary services start on demand, from pinned images', () => {
     assert.deepEqual(service.at('profiles').texts, ['monitoring'])
     assert.match(service.at('image').text, /:v?\d+\.\d+\.\d+$/)
   }
-  assert.ok(nodeNames.every((name) => services.at(name, 'profiles').value === undefined))
+  assert.ok(founders.every((name) => services.at(name, 'profiles').value === undefined))
 })
 
 test('Prometheus scrapes every node', () => {
@@ -196,6 +199,7 @@ test('Prometheus scrapes every node', () => {
   const targets = job?.at('static_configs').list.flatMap((group) => group.at('targets').texts)
   assert.deepEqual(
     targets?.toSorted(),
-    nodeNames.map((name) => `${name}:8801`)
+    founders.map((name) => `${name}:8801`)
   )
+  assert.deepEqual(job?.at('dns_sd_configs', 0, 'names').texts, nodeNames.slice(founders.length))
 })

@@ -5,9 +5,10 @@ import { type IncomingMessage, request } from 'node:http'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { after, before, describe, test } from 'node:test'
+import type { MembershipStatus } from '../../client/index.ts'
 import { totalLength } from '../../core/bytes.ts'
-import { codeBlocks } from '../docs/code-blocks.ts'
-import { ComposeCluster, image, type NodeId, nodeIds } from './compose-cluster.ts'
+import { codeBlocks, commandsOf } from '../docs/code-blocks.ts'
+import { ComposeCluster, image, type NodeId, nodeIds, sixNodeIds } from './compose-cluster.ts'
 import { runCommand } from './container-command.ts'
 
 const imageBytesMax = 200_000_000
@@ -26,6 +27,8 @@ export function composeSuite(command: readonly string[], version: string): void 
 
     startupTests(cluster)
     recoveryTests(cluster)
+    backupTests(cluster)
+    growthTests(cluster)
     overloadTest(cluster)
     cloneTest(cluster)
 
@@ -125,6 +128,85 @@ function recoveryTests(cluster: ComposeCluster): void {
   })
 }
 
+function backupTests(cluster: ComposeCluster): void {
+  const backUp = (target: string) =>
+    cluster.try('exec', '-T', 'n1', 'anneal', 'backup', 'create', target)
+
+  test('the commands of the guide bring the data back after `down --volumes`', async () => {
+    const data = new KnownData(cluster)
+    for (let key = 0; key < 100; key++) await data.put('n1', `saved-${key}`)
+    const clusterId = async () =>
+      (await fetch(cluster.url('n1', '/livez'))).headers.get('x-cluster-id')
+    const before = await clusterId()
+    await cluster.runLines(linesOfGuide('Back up and restore'))
+    assert.notEqual(await clusterId(), before)
+    await data.expect('n4')
+  })
+
+  test('a target outside the volumes gets advice for a container, and one among the data a warning', async () => {
+    const refused = await backUp('/mnt/backups')
+    assert.equal(refused.code, 1)
+    assert.match(refused.stderr, /mounted volume/)
+    assert.doesNotMatch(refused.stderr, /systemd/)
+    assert.match(
+      (await backUp('/var/lib/anneal/backups')).stdout,
+      /inside the node's data directory/
+    )
+  })
+}
+
+function growthTests(cluster: ComposeCluster): void {
+  const data = new KnownData(cluster)
+  const expectScraped = async (ids: readonly NodeId[]) => {
+    const instances = ids.map((id) => `${id}:8801`)
+    await cluster.untilScraped('up{job="anneal"} == 1', instances, healedMs)
+    await cluster.untilScraped('up{job="anneal"}', instances, healedMs)
+  }
+
+  test('Prometheus has five targets, and all are up', async () => {
+    await cluster.run('up', '--detach', 'prometheus')
+    await expectScraped(nodeIds)
+  })
+
+  test('the commands of the guide add a sixth node, which Prometheus scrapes', async () => {
+    for (let key = 0; key < 100; key++) await data.put('n1', `before-n6-${key}`)
+    await cluster.runLines(linesOfGuide('Add a node'))
+    cluster.profiles = ['n6']
+    await cluster.until('n1', '/admin/topology', isSettledWith(6), recoveredMs)
+    await data.expect('n6')
+    await expectScraped(sixNodeIds)
+  })
+
+  test('all six nodes return in new containers', async () => {
+    const containers = () => Promise.all(sixNodeIds.map((id) => cluster.container(id)))
+    const before = await containers()
+    await cluster.run('up', '--detach', '--force-recreate', ...sixNodeIds)
+    assert.ok(new Set(before).isDisjointFrom(new Set(await containers())))
+    for (const id of sixNodeIds) await cluster.until(id, '/admin/status', isHealthy, recoveredMs)
+    await data.put('n6', 'after the recreation')
+    for (const id of sixNodeIds) await data.expect(id)
+    await expectScraped(sixNodeIds)
+  })
+
+  test('the commands of the guide remove the sixth node', async () => {
+    await cluster.runLines(linesOfGuide('Remove a node'))
+    cluster.profiles = []
+    await cluster.until('n1', '/admin/topology', isSettledWith(5), recoveredMs)
+    await cluster.until('n1', '/admin/status', isHealthy, recoveredMs)
+    await data.expect('n2')
+    await expectScraped(nodeIds)
+  })
+}
+
+/** Whether `/admin/topology` shows this many members, and no change. */
+function isSettledWith(count: number): (status: number, body: string) => boolean {
+  return (status, body) => {
+    if (status !== 200) return false
+    const { change, members }: MembershipStatus = JSON.parse(body)
+    return change === null && members.filter(({ waiting }) => !waiting).length === count
+  }
+}
+
 function overloadTest(cluster: ComposeCluster): void {
   // The clients offer twice the container's memory at once.
   const clients = 2000
@@ -212,7 +294,7 @@ function linesOfGuide(heading: string): readonly string[] {
   )
   const [block] = codeBlocks(page.split(`\n## ${heading}\n`)[1] ?? '')
   assert.ok(block !== undefined, `the guide has commands under "${heading}"`)
-  return block.lines
+  return commandsOf(block).map(({ text }) => text)
 }
 
 function isHealthy(status: number, body: string): boolean {

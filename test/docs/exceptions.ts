@@ -46,6 +46,7 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/run-with-compose.md', command: 'HINTS=', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'sleep 15', why: container },
   { page: regions, command: 'anneal node remove', why: 'the region has been retired already' },
+  { page: 'docs/how-to/run-with-compose.md', command: 'export COMPOSE_PROFILES', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'chmod', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'for id in', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'docker', why: container },
