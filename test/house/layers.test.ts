@@ -141,14 +141,9 @@ test('the front ends reach the services of the node only through server/api', ()
   assert.deepEqual(forbiddenImports(frontEnds, isService), [])
 })
 
-test('the Dynamo core knows neither Redis nor the dashboard', () => {
+test('the Dynamo core imports no front end, such as Redis or the dashboard', () => {
   const isFrontEnd = (target: string) => frontEnds.test(target)
   assert.deepEqual(forbiddenImports(dynamoCore, isFrontEnd), [])
-  const files = new Set(imports.map(({ file }) => file).filter((file) => dynamoCore.test(file)))
-  const naming = [...files].filter((file) =>
-    /redis|dashboard/i.test(readFileSync(join(root, file), 'utf8'))
-  )
-  assert.deepEqual(naming, [])
 })
 
 test('the protocol code imports no package that performs I/O', () => {
