@@ -90,6 +90,8 @@ export const oldDiskScripts = {
 
   'two old disks do not outvote an intact one that has crashed since': {
     async play(s) {
+      // All of this may happen before the first periodic checkpoint.
+      s.node('B').keeper.checkpointDue = async () => {}
       const old = await diskCopies(s)
       await s.restart('A', old.A)
       await s.restart('C', old.C)
