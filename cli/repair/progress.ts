@@ -1,9 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { AnnealClient, RepairRunStatus } from '../../client/index.ts'
+import { type AnnealClient, AnnealClientError, type RepairRunStatus } from '../../client/index.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
 import { showSize } from '../../core/wording.ts'
+import { failedExit } from '../common/exit.ts'
 import { printable, secondsSince, showCount, timeLeft } from '../common/format.ts'
-import { pollJob } from '../common/poll-job.ts'
+import { hasEndedJob, pollJob } from '../common/poll-job.ts'
 
 const barCells = 16
 const pollsPerSecond = 5
@@ -17,12 +18,19 @@ export async function followRepair(
 ): Promise<RepairRunStatus> {
   const rate = new RecentRate({ monotonic: () => performance.now() })
   for (let poll = 1; ; poll++) {
-    const run = await pollJob(() => client.repairRun(id))
+    const run = await pollJob(() => client.repairRun(id)).catch(explainLoss)
     rate.observe(run.rowsSent + run.rowsReceived)
     show(run, rate.perSecond, poll % pollsPerSecond === 0)
     if (run.state !== 'running' || signal.aborted) return run
     await sleep(1000 / pollsPerSecond)
   }
+}
+
+function explainLoss(thrown: unknown): never {
+  if (!(thrown instanceof AnnealClientError && hasEndedJob(thrown))) throw thrown
+  throw failedExit(
+    `the node that ran the repair has stopped, which ended the repair; run the command again (${thrown.message})`
+  )
 }
 
 export function showRepairProgress(run: RepairRunStatus, rowsPerSecond: number): string {

@@ -35,3 +35,15 @@ test('a job is lost at once if its node no longer knows it', async (t) => {
   assert.equal(exitCode, 1)
   assert.match(stderr, /lost the node that runs the job/)
 })
+
+test('a repair outlasts a lost answer, and says so if its node has restarted', async (t) => {
+  let polls = 0
+  const node = await startFakeNode(t, ({ url }, response) => {
+    if (url !== '/admin/repair/r1') sendJson(response, 202, { id: 'r1' })
+    else if (++polls < 3) response.destroy()
+    else sendProblem(response, 404, 'not_found')
+  })
+  const { exitCode, stderr } = await run(['repair', '--node', node.url])
+  assert.equal(exitCode, 1)
+  assert.match(stderr, /has stopped, which ended the repair/)
+})
