@@ -51,7 +51,7 @@ x-environment: &environment
   ANNEAL_CLUSTER_NAME: compose
   ANNEAL_CLUSTER_SECRET_FILE: /run/secrets/cluster_secret
   # The cluster bootstraps when all five nodes can reach each other. After that, the number matters only to a node that starts empty.
-  ANNEAL_CLUSTER__EXPECTED_NODES: '5'
+  ANNEAL_CLUSTER__EXPECTED_NODES: ${EXPECTED_NODES:-5}
   # No tokens: every client that reaches a port may do anything. The ports are published on loopback only.
   ANNEAL_HTTP__AUTH__OPEN: 'true'
   # With HINTS=false, only read repair and anti-entropy deliver the writes that a node has missed.
