@@ -79,25 +79,41 @@ const probeRate = 50
 /** This is read once, because it shrinks when the process is confined. */
 const cores = availableParallelism()
 
-/** Measures one store after the other. The servers inherit core 0 from this process, which then moves to the other cores. */
+/**
+ * Measures Anneal and then etcd. A baseline runs beside Anneal and takes turns with it, because the speed of a machine changes
+ * within minutes. The servers inherit core 0 from this process, which then moves to the other cores.
+ */
 export function measureOverload(
   options: OverloadOptions,
   watcher: Watcher
 ): Promise<OverloadReport[]> {
   return withGenerator(options.directory, watcher, async (generator, folder) => {
     const bench = { ...options, ...watcher, generator }
-    const reports = await measureAnneal(bench, 'Anneal')
-    if (options.baseline !== undefined)
-      reports.push(...(await measureAnneal({ ...bench, program: options.baseline }, 'Baseline')))
+    const reports = await measureAnneal(bench)
     if (options.kinds.includes('etcd')) reports.push(...(await measureEtcd(bench, folder)))
     return reports
   })
 }
 
-async function measureAnneal(bench: Bench, store: string): Promise<OverloadReport[]> {
+async function measureAnneal(bench: Bench): Promise<OverloadReport[]> {
+  const { baseline } = bench
+  if (bench.kinds.every((kind) => kind === 'etcd')) return []
+  return withLoads(bench, 'Anneal', (loads) => {
+    if (baseline === undefined) return measureStores(bench, [loads])
+    return withLoads({ ...bench, program: baseline }, 'Baseline', (older) =>
+      measureStores(bench, [loads, older])
+    )
+  })
+}
+
+/** Runs `work` on the chosen kinds of load of a new cluster. */
+async function withLoads<T>(
+  bench: Bench,
+  store: string,
+  work: (loads: readonly Load[]) => Promise<T>
+): Promise<T> {
   const { keys, signal } = bench
   const chosen = annealKinds.filter(({ kind }) => bench.kinds.includes(kind))
-  if (chosen.length === 0) return []
   await confine(process.pid, '0')
   return withCluster(bench, bench, async (nodes) => {
     await confine(process.pid, `1-${cores - 1}`)
@@ -114,7 +130,7 @@ async function measureAnneal(bench: Bench, store: string): Promise<OverloadRepor
         plan: { store: 'anneal', addresses, bucket, noKeepAlive, keys, valueBytes }
       })
     )
-    return measureLoads(bench, loads).finally(() => {
+    return work(loads).finally(() => {
       for (const node of nodes) node.assertRunning()
     })
   })
@@ -135,20 +151,31 @@ async function measureEtcd(bench: Bench, folder: string): Promise<OverloadReport
       for (const server of servers) server.assertRunning()
       return (await generator.run({ ...preload, operation: 'preload' }).catch(() => null)) !== null
     })
-    return await measureLoads(bench, [{ name: 'etcd', pids: servers.map(({ pid }) => pid), plan }])
+    const load = { name: 'etcd', pids: servers.map(({ pid }) => pid), plan }
+    return await measureStores(bench, [[load]])
   } finally {
     await killAll()
     process.off('exit', killAll)
   }
 }
 
-async function measureLoads(bench: Bench, loads: readonly Load[]): Promise<OverloadReport[]> {
+/** Each store has the same kinds of load. The store that goes first changes with each run. */
+async function measureStores(
+  bench: Bench,
+  stores: readonly (readonly Load[])[]
+): Promise<OverloadReport[]> {
   bench.progress('warming up')
-  const rates = steady(warmupRate / loads.length, bench.warmupSeconds)
-  await Promise.all(loads.map((load) => offer(bench, load, rates)))
+  for (const loads of stores) {
+    const rates = steady(warmupRate / loads.length, bench.warmupSeconds)
+    await Promise.all(loads.map((load) => offer(bench, load, rates)))
+  }
   const reports = []
-  for (let run = 0; run < bench.runs; run++)
-    for (const load of loads) reports.push(await measureLoad(bench, load))
+  for (let run = 0; run < bench.runs; run++) {
+    const order = run % 2 === 0 ? stores : stores.toReversed()
+    for (const kind of stores[0]?.keys() ?? [])
+      for (const load of order.flatMap((loads) => loads[kind] ?? []))
+        reports.push(await measureLoad(bench, load))
+  }
   return reports
 }
 
