@@ -32,6 +32,15 @@ export function splitBy<Item>(items: readonly Item[], keyOf: (item: Item) => str
   return [...Map.groupBy(items, keyOf).values()]
 }
 
+/** Sorts by ascending cost, and keeps the order of equal items. It works each cost out once, and not for every comparison. */
+export function cheapestFirst<Item>(
+  items: readonly Item[],
+  costOf: (item: Item) => number
+): Item[] {
+  const costed = items.map((item) => ({ item, cost: costOf(item) }))
+  return costed.sort((a, b) => a.cost - b.cost).map(({ item }) => item)
+}
+
 export function sum(numbers: readonly number[]): number {
   return numbers.reduce((total, number) => total + number, 0)
 }

@@ -1,3 +1,4 @@
+import { cheapestFirst } from '../../core/lists.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 
 /**
@@ -12,7 +13,7 @@ export function preferredFirst(context: CoordinatorContext, nodes: readonly stri
     4 * distanceTo(context, id) +
     2 * Number(context.health.isCatchingUp(id)) +
     Number(!context.peers.hasOpenBatch(id))
-  return nodes.toSorted((a, b) => costOf(a) - costOf(b))
+  return cheapestFirst(nodes, costOf)
 }
 
 /** The health of a node outweighs its region. */

@@ -1,6 +1,7 @@
 import { assert } from '../../../core/assert.ts'
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError, logIfBug } from '../../../core/errors.ts'
+import { cheapestFirst } from '../../../core/lists.ts'
 import { noteWait } from '../../../core/trace.ts'
 import type { Deadline } from '../../../core/waiting.ts'
 import { amount } from '../../../core/wording.ts'
@@ -121,7 +122,7 @@ export function fastestFirst(
     if (!isNear) return costs.far
     return peers.hasOpenBatch(replica) ? costs.batched : costs.near
   }
-  return replicas.toSorted((a, b) => costOf(a) - costOf(b))
+  return cheapestFirst(replicas, costOf)
 }
 
 /**
