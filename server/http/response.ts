@@ -15,20 +15,25 @@ export interface HttpResponse {
 }
 
 /**
- * Sends a response. It does not return the reply, because an async handler that returned it would wait for the end of the
- * response, with a dozen listeners on the stream.
+ * Sends a response past Fastify, which has nothing to serialize, and would replace a stored `Content-Type` that it cannot parse.
+ * It does not return the reply, because an async handler that returned it would wait for the end of the response, with a dozen
+ * listeners on the stream.
  */
 export function sendResponse(reply: FastifyReply, { status, headers, body }: HttpResponse): void {
-  reply.code(status).headers(headers)
-  if (body === null) reply.send()
-  else if (totalLength(body) >= largeBodyBytes) sendLargeBody(reply, body)
-  else {
-    const [first] = body
-    const bytes = first !== undefined && body.length === 1 ? first : Buffer.concat(body)
-    // Given a plain Buffer, Fastify would replace a stored `Content-Type` that it cannot parse.
-    // @ts-expect-error: a serializer may return a Buffer, although Fastify's types allow only a string.
-    reply.serializer(() => bytes).send(body)
+  const bytes = totalLength(body ?? [])
+  if (body !== null && bytes >= largeBodyBytes) {
+    sendLargeBody(reply.code(status).headers(headers), body)
+    return
   }
+  const { call } = reply.request
+  const all = Object.assign(reply.getHeaders() as OutgoingHttpHeaders, headers)
+  for (const [name, value] of Object.entries(call.commonHeaders())) all[name] ??= value
+  if (body !== null) all['content-length'] = bytes
+  call.response.writeHead(status, all)
+  call.response.end(body !== null && body.length > 1 ? Buffer.concat(body) : body?.[0])
+  reply.hijack()
+  // The client need not wait while the request is recorded.
+  call.finish(status)
 }
 
 /** Takes a reply over from Fastify, which would pass the body to the socket in one write and hide the client's progress. */
