@@ -120,7 +120,12 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     const write = writeOfPatch(patch, found)
     const result = await this.write(bucket, key, write, request)
     const { answered, asked, hinted, coordinator, expiresAtMs } = result
-    const view = await this.viewOf(key, { ...result, versions: result.versions ?? [] }, request)
+    const versions = result.versions ?? []
+    // If the document had expired by the coordinator's clock, the patch has begun a new one. A clock that lags a little must
+    // not show the old fields in it.
+    const written = versions.find((version) => etagOf(version) === etagOf(result))
+    const atMs = Math.max(clock.now(), written?.lifetime?.patchedMs ?? 0)
+    const view = await this.viewOf(key, { ...result, versions }, request, atMs)
     return {
       context: view.context ?? '',
       etag: view.state === 'found' ? view.etag : etagOf(result),
@@ -194,10 +199,10 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
   protected async viewOf(
     key: ObjectKey,
     { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy'>,
-    request: RequestOptions
+    request: RequestOptions,
+    atMs = this.context.clock.now()
   ): Promise<KeyView> {
     const form = request.asState ? 'state' : 'json'
-    const atMs = this.context.clock.now()
     // The number of live versions is part of the id, because a version can expire between two requests.
     const id = `${form} ${versions.map(etagOf)} ${liveVersions(versions, atMs).length} ${key.id}`
     if (this.#lastShown?.id !== id) {

@@ -272,3 +272,24 @@ it('a patch that waits for its group is forwarded if its node is no replica any 
   for (const { result } of writes.mock.calls) assert.notEqual((await result)?.coordinator, node.id)
   assert.deepEqual(await read(cluster, 1), { n: 3 })
 })
+
+it('the reply to a patch shows no field that has expired by the clock of its coordinator', async (t) => {
+  const cluster = await start(4)
+  const { replicasOf, data } = cluster.nodeAt(0)
+  const replicas = replicasOf(data.checkKey('d', 'k'))
+  const index = cluster.nodes.findIndex(({ id }) => !replicas.includes(id))
+  const forwarder = cluster.nodeAt(index)
+  await cluster.settle(patch(forwarder, [increment(10)], { ttlSeconds: 10, w: 'all' }))
+  const beforeExpiryMs = forwarder.clock.now() + 9900
+  // A coordinator that is alone writes a delta, so the expired state stays in its row.
+  for (const host of cluster.nodes) if (replicas.slice(1).includes(host.id)) host.crash()
+  await cluster.time.advance(10_000)
+  const lagging = t.mock.method(forwarder.clock, 'now', () => beforeExpiryMs)
+  const { view } = await cluster.settle(patch(forwarder, [increment()], { ttlSeconds: 0, w: 1 }))
+  lagging.mock.restore()
+  const [shown] = view?.siblings ?? []
+  assert.deepEqual(JSON.parse(Buffer.from(shown?.value ?? []).toString()), { n: 1 })
+  assert.equal(shown?.expiresAtMs, 0)
+  await startAll(cluster)
+  assert.deepEqual(await read(cluster, index), { n: 1 })
+})
