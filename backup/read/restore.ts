@@ -326,7 +326,7 @@ class Restore {
       const absent = this.#members.outOfReach()
       if (absent.length === 0) return true
       throw backupFailed(
-        `a restore of backup ${other.backup} into bucket ${JSON.stringify(name)} was interrupted, and ${names(absent)} may hold counters of it, which would be added to those of this backup; nothing was restored. Wait until all members are up, or repeat that restore with its options first, or choose another bucket with --into, or drop the bucket, which deletes its keys`
+        `a restore of backup ${other.backup} into bucket ${JSON.stringify(name)} was interrupted, and its counters would be added to those of this backup if a member that is down or slow holds them: ${names(absent)}. Nothing was restored. Try again when no member is down or slow, or repeat that restore with its options first, or choose another bucket with --into, or drop the bucket, which deletes its keys`
       )
     }
     return false
