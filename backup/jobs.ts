@@ -1,4 +1,3 @@
-import { sep } from 'node:path'
 import { AnnealError, notReady } from '../core/errors.ts'
 import { findById } from '../core/lists.ts'
 import type { Log } from '../core/ports.ts'
@@ -108,9 +107,9 @@ export class Jobs {
   create(request: CreateBackupRequest): Job {
     if (request.keep !== undefined) checkKeepRule(request.keep)
     const { source, knownTargets, dataDirectory, log } = this.#options
-    return this.#start('create', request, (context) => {
-      const { job } = context
-      if (`${job.target}${sep}`.startsWith(`${dataDirectory}${sep}`)) {
+    return this.#start('create', request, async (context) => {
+      const { job, archive } = context
+      if (await archive.target.isInside?.(dataDirectory)) {
         const warning = `${job.target} is inside the node's data directory, so these backups would be lost with the data; choose a target on another disk or volume`
         job.note(`warning: ${warning}`)
         log.warn({ job: job.id }, warning)

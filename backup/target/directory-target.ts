@@ -1,6 +1,17 @@
 import { constants } from 'node:fs'
-import { lstat, mkdir, open, opendir, rename, rm, stat, unlink, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import {
+  lstat,
+  mkdir,
+  open,
+  opendir,
+  realpath,
+  rename,
+  rm,
+  stat,
+  unlink,
+  writeFile
+} from 'node:fs/promises'
+import { basename, dirname, join, sep } from 'node:path'
 import { AnnealError, checkInput, codeOf, DecodeError, messageOf } from '../../core/errors.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
 import {
@@ -113,6 +124,11 @@ export class DirectoryTarget implements Target {
     })
   }
 
+  async isInside(directory: string): Promise<boolean> {
+    const [own, other] = await Promise.all([withoutLinks(this.name), withoutLinks(directory)])
+    return join(own, sep).startsWith(join(other, sep))
+  }
+
   async #attempt<T>(verb: string, path: string, work: (file: string) => Promise<T>): Promise<T> {
     const file = join(this.name, path)
     try {
@@ -153,6 +169,12 @@ async function makeDirectory(directory: string): Promise<void> {
   await makeDirectory(dirname(directory))
   await mkdir(directory, 0o700).catch(unlessPresent)
   await syncDirectory(dirname(directory))
+}
+
+/** Resolves the links in an absolute path, as far as it exists and can be read. */
+async function withoutLinks(path: string): Promise<string> {
+  if (dirname(path) === path) return path
+  return realpath(path).catch(async () => join(await withoutLinks(dirname(path)), basename(path)))
 }
 
 async function syncDirectory(directory: string): Promise<void> {

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { mkdir, symlink } from 'node:fs/promises'
 import { test } from 'node:test'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import { Watcher } from '../../simulator/workload/watcher.ts'
@@ -78,15 +79,19 @@ test('a restore cancels the scheduled backup that is running', async () => {
   assert.match(jobs.all[0]?.reason ?? '', /a restore has begun/)
 })
 
-test("a backup into a node's data directory gets a warning", async () => {
-  const cluster = await OperatedCluster.start({ keys: 1 })
-  const data = `${memoryTarget}/n1`
+test("a backup into a node's data directory gets a warning, also through a link", async (t) => {
+  const [cluster, root] = [await OperatedCluster.start({ keys: 1 }), temporaryTarget(t)]
+  await mkdir(`${root}/n1`, { recursive: true })
+  await symlink(`${root}/n1`, `${root}/link`)
   await cluster.kill('n1')
-  cluster.host('n1').changeSettings([`node.data=${data}`])
+  cluster.host('n1').changeSettings([`node.data=${root}/n1`])
   await cluster.startNodes('n1')
-  const start = (target: string) => cluster.node('n1').backup.jobs.create({ target })
-  const [inside, beside] = [start(`${data}/backups`), start(`${data}-backups`)]
-  await cluster.until('both have begun', () => inside.status().notes.length > 0)
-  assert.match(inside.status().notes.join(), /inside the node's data directory/)
-  assert.deepEqual(beside.status().notes, [])
+  const isWarned = async (folder: string) => {
+    const job = cluster.node('n1').backup.jobs.create({ target: `${root}/${folder}` })
+    await succeed(cluster, job)
+    return /inside the node's data directory/.test(job.status().notes.join())
+  }
+  assert.equal(await isWarned('n1/backups'), true)
+  assert.equal(await isWarned('link/new/backups'), true)
+  assert.equal(await isWarned('n1-backups'), false)
 })
