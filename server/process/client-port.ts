@@ -52,9 +52,13 @@ export class ClientPort {
     // The first listener shares the port with no other, so it finds out whether the port is free.
     const first = this.#createListener()
     const bound = await listenOn(first, this.address, clients, backlog)
-    this.#listeners = [first]
-    if (acceptsPerTick === 1) return bound
-    const claim = await claimPort(bound).finally(() => this.#closeListeners())
+    if (acceptsPerTick === 1) {
+      this.#listeners = [first]
+      return bound
+    }
+    // It must serve no client. One that saw the node ready would lose its next connection when the listeners are exchanged.
+    first.close()
+    const claim = await claimPort(bound)
     await this.#listenTogether(bound).catch((thrown: unknown) => {
       claim.close()
       throw thrown
@@ -72,7 +76,7 @@ export class ClientPort {
   async close(timeoutMs = acceptingMsMax): Promise<void> {
     if (!this.isOpen) return
     await this.#options.queue.acceptBacklog(Math.min(timeoutMs, acceptingMsMax))
-    this.#closeListeners()
+    for (const listener of this.#listeners.splice(0)) listener.close()
   }
 
   async #listenTogether(address: string): Promise<void> {
@@ -94,9 +98,5 @@ export class ClientPort {
       accept(socket)
     })
     return listener.on('error', (error) => listener.listening && onError(error))
-  }
-
-  #closeListeners(): void {
-    for (const listener of this.#listeners.splice(0)) listener.close()
   }
 }
