@@ -169,45 +169,56 @@ describe('repair under high foreground latency', () => {
 
   after(() => cluster.stop())
 
-  it('pauses with a reason and resumes when the load ends', async () => {
-    const [first, , third] = cluster.nodes
-    assert.ok(first && third)
-    await third.end('SIGKILL')
-    await write(first, keys, 'missed')
-    await third.start()
-    await cluster.settled()
+  /** Runs `work` while eight clients write through the node. */
+  async function besideClients<T>(node: ServerProcess, work: () => Promise<T>): Promise<T> {
     let stopped = false
     const user = async (): Promise<void> => {
       for (let i = 0; !stopped; i++) {
-        const url = `${third.url}/kv/b/other${i % 50}`
-        const answer = await fetch(url, { method: 'PUT', body: 'x' })
+        const answer = await fetch(`${node.url}/kv/b/other${i % 50}`, { method: 'PUT', body: 'x' })
         await answer.body?.cancel()
       }
     }
     const users = Array.from({ length: 8 }, user)
-    const id = await startRepair(third, { mode: 'incremental' })
     try {
-      await third.until(
-        'has paused its repair',
-        async () => {
-          const metrics = await (await fetch(`${third.url}/metrics`)).text()
-          return metrics.includes('anneal_repair_pace{state="paused"} 1')
-        },
-        30
-      )
-      let reason: string | null = null
-      await third.until('has given a reason', async () => {
-        const run = await runOf(third, id)
-        assert.equal(run.state, 'running')
-        reason = run.reason
-        return reason !== null
-      })
-      assert.match(reason ?? '', /paused: .*(foreground p99|event loop).* is above 1 ms/)
+      return await work()
     } finally {
       stopped = true
       await Promise.all(users)
     }
-    const run = await ended(third, id)
+  }
+
+  it('pauses routine work with a reason, and resumes when the load ends', async () => {
+    const node = cluster.node(3)
+    await write(node, keys, 'equal')
+    const id = await besideClients(node, async () => {
+      await node.until(
+        'has paused its repair',
+        async () => {
+          const metrics = await (await fetch(`${node.url}/metrics`)).text()
+          // `anneal_repair_pace` says "paused" from the start, because background repair is off.
+          return /^anneal_repair_rate_bytes_per_second 0$/m.test(metrics)
+        },
+        30
+      )
+      const id = await startRepair(node, { mode: 'full' })
+      const { state, reason } = await runOf(node, id)
+      assert.equal(state, 'running')
+      assert.match(reason ?? '', /paused: .*(foreground p99|event loop).* is above 1 ms/)
+      return id
+    })
+    const run = await ended(node, id)
+    assert.equal(run.state, 'done', run.reason ?? '')
+  })
+
+  it('restores missed writes while the load goes on', async () => {
+    const node = cluster.node(3)
+    await node.end('SIGKILL')
+    await write(cluster.node(1), keys, 'missed')
+    await node.start()
+    await cluster.settled()
+    const run = await besideClients(node, async () =>
+      ended(node, await startRepair(node, { mode: 'incremental' }))
+    )
     assert.equal(run.state, 'done', run.reason ?? '')
     assert.ok(run.rowsReceived >= keys)
   })

@@ -127,12 +127,23 @@ test('a forced removal on a node that is cut off does not give up the members th
 test('load does not pause repair on the peers of a replica that waits for its vote', async () => {
   const cluster = await startCluster()
   const { governor } = cluster.node('n1').repair
+  await cluster.until('the recovery of the start is over', () => !governor.load.isUrgent)
   await cluster.kill('n2', 'n3')
   assert.ok(!governor.load.isUrgent)
   void cluster.host('n2').start()
   await cluster.until('repair is urgent', () => governor.load.isUrgent)
   await cluster.until('repair is no longer urgent', () => !governor.load.isUrgent)
   assert.deepEqual(await appendToAll(cluster), [2])
+})
+
+test('repair stays urgent while a peer lacks its vote, even if there is nothing to send', async () => {
+  const cluster = await startCluster()
+  const { governor } = cluster.node('n1').repair
+  await loseDisks(cluster, ['n2'], ['n3'])
+  await cluster.until('the recovery is over', () => !governor.budget.isRecovering)
+  await wait(cluster, 1000)
+  assert.ok(!governor.budget.isRecovering)
+  assert.ok(governor.load.isUrgent)
 })
 
 test('a membership change says that it waits for votes', async () => {
