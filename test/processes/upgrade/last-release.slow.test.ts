@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { createSentinel } from '@redis/client'
 import { AnnealClient } from '../../../client/index.ts'
 import { latestFeatureLevel } from '../../../core/feature-level.ts'
+import { version } from '../../../deploy/release/manifest.ts'
 import { parseAddress } from '../../../server/config/address.ts'
 import { temporaryTarget } from '../../backup/backed-up-cluster.ts'
 import { newAuthority, nodeTexts, pathsIn, writeTexts } from '../../server/tls/certificates.ts'
@@ -129,7 +130,12 @@ async function assertCommandsWork(program: string, node: ServerProcess): Promise
   await run(program, node, 'put', 'lww', 'command', node.id)
   assert.equal(await run(program, node, 'get', 'lww', 'command'), node.id)
   assert.match(await run(program, node, 'status', '--all'), /n1.*n2.*n3/s)
-  assert.match(await run(program, node, 'doctor', '--all'), /feature level/)
+  // Until a release is made, the present code has the number of the last one.
+  const versions =
+    version === lastRelease.name
+      ? 'feature level'
+      : `mixed versions: ${lastRelease.name}, ${version}`
+  assert.match(await run(program, node, 'doctor', '--all'), RegExp(versions))
   await run(program, node, 'repair', 'status')
 }
 
