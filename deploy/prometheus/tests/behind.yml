@@ -54,12 +54,3 @@ tests:
       - expr: *figures
         eval_time: 2m
         exp_samples: []
-
-  # For 0.7.0 peers: their backlog names no member, and makes no series.
-  - interval: 1m
-    input_series:
-      - { series: 'anneal_entropy_backlog_rows{instance="a", from_region="eu", to_region="us"}', values: '600' }
-    promql_expr_test:
-      - expr: *figures
-        eval_time: 0m
-        exp_samples: []

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../../deploy/release/manifest.ts'
 
 /** The present code must be able to share a cluster with this release. It changes only when the work on a new release begins. */
-export const lastRelease = { name: '0.7.0', commit: '3c487b3db1a1607b03c997a66e2912725c4e5e21' }
+export const lastRelease = { name: '0.8.0', commit: '1ff9a4b7a249de04f9d04ab5837e6e3805ad7be2' }
 
 /** The releases that cannot share a cluster with this one, and what a node of this one says about their nodes. */
 export const earlierReleases = [

@@ -62,11 +62,10 @@ groups:
           anneal:isolated * on (cluster, namespace, job, pod, instance)
           (2 * anneal:members_reached < bool on (cluster, namespace, job, pod, instance) anneal_cluster_members)
       # How far behind each member is. Several nodes report the same member, so the highest figure counts, and never the sum.
-      # For 0.7.0 peers: their backlog has no label `member`, and is left out.
       - record: anneal:rows_behind
         expr: >-
           max by (cluster, namespace, job, member) (
-          anneal_entropy_backlog_rows{member!=""} unless on (cluster, namespace, job, pod, instance) anneal:isolated == 1)
+          anneal_entropy_backlog_rows unless on (cluster, namespace, job, pod, instance) anneal:isolated == 1)
       # A node that knows of no missing rows reports 0. That must not stand in for a figure that the other nodes do not know yet.
       - record: anneal:partitions_behind
         expr: >-
