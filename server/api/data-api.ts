@@ -48,8 +48,6 @@ export interface BucketsApi {
   list(grant: Grant, limit: number, cursor: string | null): Promise<BucketListPage>
   /** Sets the named properties, and resolves with all properties. Errors: as `changeBucket` and `Tenants.allowedChange`. */
   change(grant: Grant, bucket: string, change: Partial<BucketProperties>): Promise<BucketProperties>
-  /** Like `change`, but it also resets the TTL and the quorums unless they are named. */
-  replace(grant: Grant, bucket: string, named: Partial<BucketProperties>): Promise<BucketProperties>
   /** Drops the keys and the properties of a bucket. A tenant's drop keeps the quotas. Errors: as `dropBucket`. */
   drop(grant: Grant, bucket: string): Promise<void>
 }

@@ -77,28 +77,6 @@ export function changeBucket(
 }
 
 /**
- * Like `changeBucket`, but it also resets the TTL and the quorums unless they are named. If they have their defaults already,
- * a call that names only the present type succeeds without a majority too.
- */
-export async function replaceProperties(
-  node: BucketCoordinator,
-  bucket: string,
-  named: Partial<BucketProperties>
-): Promise<BucketRecord> {
-  try {
-    return await changeBucket(node, bucket, { ttlSeconds: null, r: null, w: null, ...named })
-  } catch (thrown) {
-    const { code, details } = AnnealError.from(thrown)
-    const { type, ttlSeconds, r, w } = node.cluster.propertiesOf(bucket)
-    const namesOnlyType = named.type === type && Object.keys(named).length === 1
-    const changesNothing = namesOnlyType && [ttlSeconds, r, w].every((setting) => setting === null)
-    if (code !== 'quorum_unavailable' || details['applied'] !== false || !changesNothing)
-      throw thrown
-    return changeBucket(node, bucket, named)
-  }
-}
-
-/**
  * Drops the keys and properties of a bucket by starting its next generation. Each node deletes its rows in the background.
  *
  * Errors: `not_ready`, `quorum_unavailable`, `overloaded`, `timeout`, `disk_full`, `bad_parameter`. Each has the detail

@@ -38,12 +38,7 @@ import type { RepairApi, StorageApi, WatermarkReport } from '../api/repair-api.t
 import type { LocalStatus, StatusApi } from '../api/status-api.ts'
 import { hasAllBuckets } from '../cluster/access/permissions.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
-import {
-  changeBucket,
-  dropAllButQuotas,
-  dropBucket,
-  replaceProperties
-} from '../data/change-bucket.ts'
+import { changeBucket, dropAllButQuotas, dropBucket } from '../data/change-bucket.ts'
 import { listKeys } from '../data/list-keys.ts'
 import { describeSlowness } from '../health/slowness.ts'
 import { spread } from '../peers/spread-records.ts'
@@ -138,10 +133,6 @@ function bucketsOf(node: Node): BucketsApi {
     async change(grant, bucket, change) {
       const allowed = await requests.tenants.allowedChange(grant, bucket, change)
       return (await changeBucket(node, bucket, allowed)).properties
-    },
-    async replace(grant, bucket, named) {
-      const allowed = await requests.tenants.allowedChange(grant, bucket, named)
-      return (await replaceProperties(node, bucket, allowed)).properties
     },
     async drop(grant, bucket) {
       // Even the drop of a bucket that never existed leaves a record.

@@ -42,12 +42,7 @@ const putErrors = [...errors, 'bucket_not_empty'] as const
 
 const list = operation('buckets', 'List the buckets that have keys or properties', all)
 const get = operation('buckets', 'Read the properties and the size of a bucket', withSize)
-const put = operation(
-  'buckets',
-  'Set the properties of a bucket; it keeps its type and its quotas unless they are named',
-  one,
-  ...putErrors
-)
+const put = operation('buckets', 'Change the named properties, like PATCH', one, ...putErrors)
 const patch = operation('buckets', 'Change the named properties of a bucket', one, ...putErrors)
 const drop = operation(
   'buckets',
@@ -80,25 +75,20 @@ export function registerBucketRoutes(app: App, buckets: BucketsApi): void {
     return describeWithSize(await buckets.describe(bucket))
   })
 
-  const change = async (
-    how: 'replace' | 'change',
-    request: FastifyRequest,
-    bucket: string,
-    given: GivenProperties
-  ) => {
+  const change = async (request: FastifyRequest, bucket: string, given: GivenProperties) => {
     buckets.checkName(bucket)
     const named = namedIn(given)
     request.audited = { subject: named }
     await request.call.ticket.stillWanted()
-    return describe(bucket, await buckets[how](request.grant, bucket, named))
+    return describe(bucket, await buckets.change(request.grant, bucket, named))
   }
 
   app.put('/buckets/:bucket', { schema: { ...put, params, body } }, (request) =>
-    change('replace', request, request.params.bucket, request.body)
+    change(request, request.params.bucket, request.body)
   )
 
   app.patch('/buckets/:bucket', { schema: { ...patch, params, body } }, (request) =>
-    change('change', request, request.params.bucket, request.body)
+    change(request, request.params.bucket, request.body)
   )
 
   app.delete('/buckets/:bucket', { schema: { ...drop, params } }, async (request, reply) => {

@@ -9,7 +9,6 @@ import {
 } from '../../../server/cluster/buckets/bucket-record.ts'
 import { changeBucket, dropBucket, flushBuckets } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { nodeApiOf } from '../../../server/node/node-api.ts'
 import { firstGeneration } from '../../../storage/rows/stored-bucket.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 import { OperatedCluster } from '../membership/operated-cluster.ts'
@@ -121,13 +120,6 @@ test('a region that is cut off confirms the type that a bucket has, and changes 
     type: 'lww',
     maxKeys: 5
   })
-  // A PUT also resets the properties that it omits, unless they have their defaults already.
-  const operator = { name: null, role: 'admin', buckets: ['*'], expiresAtMs: 0 } as const
-  const { buckets } = nodeApiOf(cluster.node('n1'))
-  assert.equal(
-    (await cluster.sim.settle(buckets.replace(operator, 'carts', { type: 'lww' }))).type,
-    'lww'
-  )
   for (const other of [{ type: 'crdt' }, { type: 'lww', maxKeys: 6 }] as const)
     await assert.rejects(change(other), { code: 'quorum_unavailable' })
 })
