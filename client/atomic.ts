@@ -3,6 +3,7 @@
 import type { Backoff, Limits } from './backoff.ts'
 import type { Call } from './call.ts'
 import { AnnealClientError, hasCode } from './client-error.ts'
+import { type EditOptions, editOf } from './edit.ts'
 import {
   call,
   callLimits,
@@ -16,7 +17,7 @@ import {
 } from './requests.ts'
 import type { BatchResultJson } from './results.ts'
 import { outageMsMax, repeatUntil, retryForMsDefault } from './retry.ts'
-import type { CallOptions, PutOptions, Sibling } from './types.ts'
+import type { CallOptions, Sibling } from './types.ts'
 import { bytesOf, siblingOf, toBase64 } from './values.ts'
 
 /** The state that a key must have. An entry from `get` is a check. With `etag: null`, the key must have no value. */
@@ -52,9 +53,10 @@ export interface AtomicBucket<T> {
   readonly backoff: Backoff
 }
 
-type Ttl = Pick<PutOptions, 'ttlSeconds'>
+/** An atomic write cannot name metadata, so its keys keep theirs. */
+type AtomicPutOptions = Omit<EditOptions, 'meta'>
 /** The last write of each key. Null is a delete. A schema may be asynchronous, so the JSON of a put is a promise. */
-type Writes = Map<string, (Ttl & { readonly json: Promise<string> }) | null>
+type Writes = Map<string, (AtomicPutOptions & { readonly json: Promise<string> }) | null>
 
 /** The values that some keys had at one instant. Null means that a key had none. */
 type Snapshot = ReadonlyMap<string, Sibling | null>
@@ -92,7 +94,8 @@ export class AtomicWrite<T> {
     return this
   }
 
-  put(key: string, value: T, options: Ttl = {}): this {
+  /** Stores a value. A key whose ETag is checked keeps what the options do not name. */
+  put(key: string, value: T, options: AtomicPutOptions = {}): this {
     this.#writes.set(key, putOf(this.#bucket, key, value, options))
     return this
   }
@@ -112,9 +115,14 @@ export class AtomicWrite<T> {
     if (contradicted !== undefined) return { ok: false, key: contradicted.key }
     const checks = [...etags].map(([key, etag]) => ({ key, etag }))
     const writes = new Map(this.#writes)
+    // A check has only the ETag. If this read finds another value, the check fails.
+    const edited = checks.filter(({ key, etag }) => etag !== null && writes.get(key))
+    const read = (key: string) =>
+      retrying(limits.deadlineMs, () => this.#bucket.read(key, limits.signal))
+    const found = await settled(edited.map(({ key }) => [key, read(key)]))
     for (let losses = 1; ; losses++) {
       const startMs = performance.now()
-      const refusal = await attempt(this.#bucket, checks, writes, limits)
+      const refusal = await attempt(this.#bucket, checks, writes, found, limits)
       if (refusal === null) return { ok: true }
       if (refusal.code !== 'conflict') return { ok: false, key: String(refusal.problem['key']) }
       await this.#bucket.backoff.pause(
@@ -215,8 +223,8 @@ export class Transaction<T> {
     return Promise.all(keys.map((key) => this.get<Value>(key)))
   }
 
-  /** Stores a value when the transaction commits. Like any put, it sets the expiry anew. */
-  put(key: string, value: T, options: Ttl = {}): void {
+  /** Stores a value when the transaction commits. A key that the transaction has read keeps what the options do not name. */
+  put(key: string, value: T, options: AtomicPutOptions = {}): void {
     this.#refuseIfEnded()
     this.#writes.set(key, putOf(this.#bucket, key, value, options))
   }
@@ -255,12 +263,10 @@ export class Transaction<T> {
   async #commit(): Promise<AnnealClientError | null> {
     if (this.#writes.size === 0 && [...this.#reads.keys()].every((key) => this.#snapshot.has(key)))
       return null
-    const checkOf = async ([key, read]: [string, Promise<Sibling | null>]) => ({
-      key,
-      etag: (await read)?.etag ?? null
-    })
-    const checks = await Promise.all([...this.#reads].map(checkOf))
-    const send = (some: readonly Check[]) => attempt(this.#bucket, some, this.#writes, this.#limits)
+    const found = await settled([...this.#reads])
+    const checks = [...found].map(([key, read]) => ({ key, etag: read?.etag ?? null }))
+    const send = (some: readonly Check[]) =>
+      attempt(this.#bucket, some, this.#writes, found, this.#limits)
     if (this.#writes.size > 0 || checks.length <= keysMax) return send(checks)
     // An ETag never returns, so a key that still has it has had it since the read. A missing key may have had a value
     // meanwhile. So the missing keys are checked first and together, and that instant is the snapshot.
@@ -282,13 +288,20 @@ function checkOnlyKey(method: string, key: string, others: readonly unknown[]): 
   checkNoMore(method, others)
 }
 
-function putOf<T>(bucket: AtomicBucket<T>, key: string, value: T, options: Ttl) {
+function putOf<T>(bucket: AtomicBucket<T>, key: string, value: T, options: AtomicPutOptions) {
   checkKeys([key])
-  checkOptions(options, 'ttlSeconds')
+  checkOptions(options, 'ttlSeconds', 'contentType')
   const json = bucket.encode(key, value)
   // The commit reports an invalid value.
   json.catch(() => {})
-  return { json, ttlSeconds: options.ttlSeconds ?? bucket.ttlSeconds }
+  return { json, ttlSeconds: options.ttlSeconds, contentType: options.contentType }
+}
+
+/** Waits for the reads of some keys. */
+async function settled(
+  reads: readonly (readonly [string, Promise<Sibling | null>])[]
+): Promise<ReadonlyMap<string, Sibling | null>> {
+  return new Map(await Promise.all(reads.map(async ([key, read]) => [key, await read] as const)))
 }
 
 function limitsOf(options: CommitOptions): Limits {
@@ -345,11 +358,12 @@ async function snapshotOf<T>(
   }
 }
 
-/** Sends one atomic write. Returns the error for a failed check or a conflict, or null after a commit. */
+/** Sends one atomic write, whose puts edit the values in `found`. Returns the error for a failed check or a conflict, or null after a commit. */
 async function attempt<T>(
   bucket: AtomicBucket<T>,
   checks: readonly Check[],
   writes: Writes,
+  found: ReadonlyMap<string, Sibling | null>,
   { deadlineMs, signal }: Limits
 ): Promise<AnnealClientError | null> {
   const keys = new Set([...checks.map(({ key }) => key), ...writes.keys()])
@@ -361,7 +375,10 @@ async function attempt<T>(
   const ops = [...writes].map(async ([key, put]) => {
     if (put === null) return { op: 'delete', key }
     const value = toBase64(bytesOf(await put.json))
-    return { op: 'put', key, value, contentType: 'application/json', ttl: put.ttlSeconds }
+    const old = found.get(key)
+    const ifNew = { contentType: 'application/json', ttlSeconds: bucket.ttlSeconds }
+    const { contentType, ttlSeconds: ttl, keepTtl } = editOf(old ? [old] : [], put, ifNew)
+    return { op: 'put', key, value, contentType, ttl, keepTtl }
   })
   const body = {
     checks: checks.map(({ key, etag }) =>

@@ -11,6 +11,7 @@ import type { Backoff } from './backoff.ts'
 import { AnnealClientError, hasCode } from './client-error.ts'
 import { callOptions, rangeOptions } from './data-calls.ts'
 import type { DataClient } from './data-client.ts'
+import type { EditOptions } from './edit.ts'
 import type { HttpCaller } from './http-caller.ts'
 import { jsonAdvice, lossIn, type NameIfJson } from './json.ts'
 import { type Lock, type LockOptions, lockOptions } from './lock.ts'
@@ -384,13 +385,13 @@ abstract class Bucket<T, E extends Entry<T>> {
   }
 
   /**
-   * Runs `AnnealClient.update` on typed values, and returns the value that the key then has. An existing key keeps its expiry
-   * unless the options name another.
+   * Runs `AnnealClient.update` on typed values, and returns the value that the key then has. An existing key keeps what the
+   * options do not name.
    */
   protected async change(
     key: string,
     next: (values: readonly Sibling[]) => Promise<T | NoValue>,
-    options: WriteOptions
+    options: CallOptions & EditOptions
   ): Promise<T | undefined> {
     let kept: readonly Sibling[] = []
     const merge: Merge<Merged | NoValue> = async (values) => {
@@ -399,7 +400,7 @@ abstract class Bucket<T, E extends Entry<T>> {
       if (result === unchanged || result === deleteKey) return result as NoValue
       return {
         value: await this.encode(key, result),
-        contentType: values[0]?.contentType ?? contentType
+        contentType: options.contentType ?? values[0]?.contentType ?? contentType
       }
     }
     const all = { ...options, ttlSecondsIfNew: this.ttlSeconds, bucketType: this.type }
@@ -411,9 +412,9 @@ abstract class Bucket<T, E extends Entry<T>> {
   protected async updateWith<Result extends T | NoValue>(
     key: string,
     updater: Updater<T, Result>,
-    options: WriteOptions
+    options: CallOptions & EditOptions
   ): Promise<Updated<T, Result>> {
-    checkOptions(options, ...writeOptions, 'r', 'retryForMs')
+    checkOptions(options, ...writeOptions, 'r', 'retryForMs', 'contentType', 'meta')
     checkArgument('the updater', updater, kinds.function)
     checkKeys([key])
     const next = async (values: readonly Sibling[]) =>
@@ -539,13 +540,13 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
   }
 
   /**
-   * Changes a value by compare-and-set, and resolves with the new one. The key keeps its expiry unless the options name another.
+   * Changes a value by compare-and-set, and resolves with the new one. The key keeps what the options do not name.
    * It has the time limit and the errors of `transaction`.
    */
   update<Result extends T | NoValue>(
     key: string,
     updater: Updater<T, Result>,
-    options: WriteOptions & CommitOptions = {}
+    options: CallOptions & EditOptions & CommitOptions = {}
   ): Promise<Updated<T, Result>> {
     return this.updateWith(key, updater, options)
   }
@@ -672,11 +673,11 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
     return this.remove(key, { ...rest, context: replacing?.context })
   }
 
-  /** Replaces the values that a read finds, and resolves with the new one. The key keeps its expiry unless the options name another. */
+  /** Replaces the values that a read finds, and resolves with the new one. The key keeps what the options do not name. */
   update<Result extends T | NoValue>(
     key: string,
     updater: Updater<T, Result>,
-    options: WriteOptions & CommitOptions & Quorums = {}
+    options: CallOptions & EditOptions & CommitOptions & Quorums = {}
   ): Promise<Updated<T, Result>> {
     return this.updateWith(key, updater, options)
   }

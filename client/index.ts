@@ -24,6 +24,7 @@ export type {
 } from './buckets.ts'
 export { AnnealClient } from './client.ts'
 export { AnnealClientError, type ErrorCode, hasCode, type Problem } from './client-error.ts'
+export type { EditOptions } from './edit.ts'
 export type * from './gen/admin-types.ts'
 export type { AnnealClientOptions } from './http-caller.ts'
 export type { Lock, LockOptions } from './lock.ts'

@@ -2,6 +2,7 @@
 
 import { AnnealClientError } from './client-error.ts'
 import type { DataClient } from './data-client.ts'
+import { editOf } from './edit.ts'
 import { checkOptions } from './requests.ts'
 import { keptLosing, outageMsMax } from './retry.ts'
 import { sleep } from './sleep.ts'
@@ -27,7 +28,7 @@ export type Merged =
  */
 export type Merge<Result = Merged> = (values: readonly Sibling[]) => Result | Promise<Result>
 
-/** The options of `update`. `context` applies to its read. Without `contentType` or `ttlSeconds`, the key keeps what it has. */
+/** The options of `update`. `context` applies to its read. Without `ttlSeconds`, `contentType` or `meta`, the key keeps what it has. */
 export interface UpdateOptions
   extends ReadOptions,
     Omit<PutOptions, 'ifMatch' | 'ifNoneMatch' | 'keepTtl'> {
@@ -106,9 +107,7 @@ export async function runUpdate(
       ...shared,
       w,
       bucketType,
-      contentType: contentType ?? values[0]?.contentType,
-      meta,
-      ...(ttlSeconds === undefined ? keptExpiryOf(values, ttlSecondsIfNew) : { ttlSeconds }),
+      ...editOf(values, { contentType, meta, ttlSeconds }, { ttlSeconds: ttlSecondsIfNew }),
       ...basisOf(read)
     }
     const { value, ...write } = writeOf(merged, defaults)
@@ -123,20 +122,8 @@ function basisOf(read: GetResult): PutOptions {
   return read.kind === 'value' ? { ifMatch: read.etag } : { ifNoneMatch: '*' }
 }
 
-/** Returns the options with which a write keeps the expiry of these values. Only the cluster's clock knows how much time is left. */
-function keptExpiryOf(values: readonly Sibling[], ifNew: number | undefined): PutOptions {
-  if (values.length === 0) return { ttlSeconds: ifNew }
-  if (values.some(({ expires }) => expires === null)) return { ttlSeconds: 0 }
-  // The time to live applies only if the values expire or are deleted before the write arrives.
-  return { keepTtl: true, ttlSeconds: Math.max(1, ...values.map(lifetimeSecondsOf)) }
-}
-
-/** Returns the whole seconds from the write of a value to its expiry, or 0 if either is unknown. */
-function lifetimeSecondsOf({ lastModified, expires }: Sibling): number {
-  return Math.floor((Date.parse(expires ?? '') - Date.parse(lastModified)) / 1000) || 0
-}
-
-function valuesOf(read: GetResult): readonly Sibling[] {
+/** Returns the values of a read: none, one, or its siblings. */
+export function valuesOf(read: GetResult): readonly Sibling[] {
   if (read.kind === 'missing') return []
   return read.kind === 'siblings' ? read.siblings : [read]
 }

@@ -10,7 +10,15 @@ export interface KeyPart {
   readonly conditions?: Conditions | undefined
   /** The new value, null for a delete, and undefined for a key that is only checked or read. A `ttlMs` of 0 means never. */
   readonly write?:
-    | { readonly value: Uint8Array; readonly contentType: string; readonly ttlMs: number }
+    | {
+        readonly value: Uint8Array
+        readonly contentType: string
+        readonly ttlMs: number
+        /** The value gets the expiry of the value that the conditions name, and `ttlMs` does not apply. */
+        readonly keepsExpiry?: boolean | undefined
+        /** That expiry, once the coordinator has read it. */
+        readonly keptExpiryMs?: number
+      }
     | null
     | undefined
 }

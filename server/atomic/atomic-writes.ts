@@ -57,6 +57,8 @@ interface AtomicPut {
   readonly contentType: string
   /** 0 means never. Defaults to the bucket's TTL. */
   readonly ttlSeconds?: number | undefined
+  /** See `KeyPart`. It needs one ETag in `ifMatch`. */
+  readonly keepsExpiry?: boolean | undefined
 }
 
 /** A part that still has the TTL as the client has given it. */
@@ -199,7 +201,7 @@ export class AtomicWrites {
     let outcome = await this.#earlierOutcome(call)
     if (outcome === null && refusal !== undefined) throw refusal
     outcome ??= await (hasWrites(call.parts)
-      ? this.#commitInTurn(call)
+      ? this.#commitInTurn(await this.#withKeptExpiries(call))
       : this.#untilNoConflict(call, (turn) =>
           turn === 'later' ? this.#readLocked(call) : this.#verify(call)
         ))
@@ -237,6 +239,19 @@ export class AtomicWrites {
       if (conditions && !holds(await this.#step(call, key, checkCommand(conditions))))
         return { kind: 'unmet', place: outcome.place }
     }
+  }
+
+  /** Reads the expiries that the call keeps. A key whose expiry changes afterwards gets another ETag, so its lock fails. */
+  async #withKeptExpiries(call: AtomicCall): Promise<AtomicCall> {
+    if (!call.parts.some(({ write }) => write?.keepsExpiry)) return call
+    const parts = await Promise.all(
+      call.parts.map(async (part) => {
+        if (!part.write?.keepsExpiry) return part
+        const { expiresAtMs } = await this.#step(call, part.key, checkCommand(part.conditions))
+        return { ...part, write: { ...part.write, ttlMs: 0, keptExpiryMs: expiresAtMs } }
+      })
+    )
+    return { ...call, anchor: parts[0] ?? call.anchor, parts }
   }
 
   async #commitInTurn(call: AtomicCall): Promise<CallOutcome> {
@@ -318,7 +333,8 @@ export class AtomicWrites {
         throw thrown
       }
     }
-    const isTimed = others.some(({ write }) => write?.ttlMs)
+    // A repeated lock derives its time from the anchor's expiry, so an anchor that keeps its expiry cannot tell the time.
+    const isTimed = !anchor.write?.keptExpiryMs && others.some(({ write }) => write?.ttlMs)
     let token: bigint | CommitFailure | null = null
     let applied: readonly bigint[] | null = null
     try {
@@ -396,6 +412,8 @@ export class AtomicWrites {
 
   #partOf(bucket: string, key: ObjectKey, { conditions, write }: AtomicPart): GivenPart {
     if (!write) return { key, conditions, write }
+    if (write.keepsExpiry && !oneEtag.test(conditions?.ifMatch ?? ''))
+      throw badBody('a put with keepTtl needs the ETag of its key in ifMatch: read the key first')
     const ttlSeconds = write.ttlSeconds ?? this.#context.cluster.propertiesOf(bucket).ttlSeconds
     return { key, conditions, write: { ...write, ttlMs: Math.ceil(1000 * (ttlSeconds ?? 0)) } }
   }
@@ -440,7 +458,8 @@ async function lockOthers(
 /** Returns what a key gets at the commit. With a `sinceMs` of 0, the key's proposer sets the expiry. */
 function nextOf({ write }: KeyPart, sinceMs: number): Intent['next'] {
   if (!write) return write
-  const expiresAtMs = sinceMs > 0 && write.ttlMs > 0 ? sinceMs + write.ttlMs : 0
+  const expiresAtMs =
+    write.keptExpiryMs ?? (sinceMs > 0 && write.ttlMs > 0 ? sinceMs + write.ttlMs : 0)
   return { bytes: write.value, contentType: write.contentType, meta: [], expiresAtMs }
 }
 
@@ -450,7 +469,8 @@ function fingerprintOf(parts: readonly GivenPart[]): number {
     keyText(key.key),
     conditions?.ifMatch,
     conditions?.ifNoneMatch,
-    write ? [write.value.length, write.contentType, write.ttlSeconds] : String(write)
+    write ? [write.value.length, write.contentType, write.ttlSeconds] : String(write),
+    ...(write?.keepsExpiry ? ['keepTtl'] : [])
   ])
   const values = parts.flatMap(({ write }) => (write ? [write.value] : []))
   return new ByteReader(checksum64(Buffer.from(JSON.stringify(fields)), ...values)).uint32()

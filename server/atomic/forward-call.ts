@@ -105,18 +105,19 @@ function encodePart({ key, conditions, write }: KeyPart): EncodedPart {
     ifNoneMatch: conditions?.ifNoneMatch ?? '',
     isPut: Boolean(write),
     isDelete: write === null,
-    ...(write ?? { value: noBytes, contentType: '', ttlMs: 0 })
+    ...(write ?? { value: noBytes, contentType: '', ttlMs: 0 }),
+    keepsExpiry: write?.keepsExpiry === true
   }
 }
 
 function decodePart(bucket: Uint8Array, part: EncodedPart): KeyPart {
-  const { ifMatch, ifNoneMatch, isPut, isDelete, value, contentType, ttlMs } = part
+  const { ifMatch, ifNoneMatch, isPut, isDelete, value, contentType, ttlMs, keepsExpiry } = part
   checkInput(Number.isSafeInteger(ttlMs) && ttlMs >= 0, 'a ttl is out of range')
   const conditions = { ifMatch: ifMatch || undefined, ifNoneMatch: ifNoneMatch || undefined }
   const check = {
     key: keyOf(bucket, part.key),
     conditions: ifMatch || ifNoneMatch ? conditions : undefined
   }
-  if (isPut) return { ...check, write: { value, contentType, ttlMs } }
+  if (isPut) return { ...check, write: { value, contentType, ttlMs, keepsExpiry } }
   return isDelete ? { ...check, write: null } : check
 }

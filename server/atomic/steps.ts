@@ -142,12 +142,14 @@ const release: ChangeFunction = {
   isReadOnly: false,
   isIdempotent: true,
   passes: always,
-  apply(_current, argument, { intent: held }) {
+  apply(current, argument, { intent: held }) {
     const reader = new ByteReader(argument)
     const [anchor, transaction] = [reader.lengthPrefixed(), readToken(reader)]
     const intent = held && decodeIntent(held)
     if (intent?.transaction !== transaction || !equalBytes(intent.anchor, anchor)) return {}
-    const next = readToken(reader) === intent.token ? intent.next : undefined
+    const wanted = readToken(reader) === intent.token ? intent.next : undefined
+    // An atomic write cannot name metadata, so the key keeps what it has.
+    const next = wanted && { ...wanted, meta: current?.meta ?? [] }
     const result = Buffer.of(1)
     return next === undefined ? { intent: null, result } : { intent: null, next, result }
   }

@@ -87,9 +87,9 @@ function partsOf({ checks = [], ops = [] }: AtomicBody): Map<string, AtomicPart>
   return parts
 }
 
-function writeOf({ op, key, value, contentType, ttl }: Operation): AtomicPart['write'] {
+function writeOf({ op, key, value, contentType, ttl, keepTtl }: Operation): AtomicPart['write'] {
   if (op === 'delete') {
-    if (value === undefined && contentType === undefined && ttl === undefined) return null
+    if ([value, contentType, ttl, keepTtl].every((field) => field === undefined)) return null
     throw badBody(`the delete of the key ${quoted(key)} takes no value, contentType or ttl`)
   }
   if (value === undefined)
@@ -97,7 +97,8 @@ function writeOf({ op, key, value, contentType, ttl }: Operation): AtomicPart['w
   return {
     value: decodeValue(value, `the key ${quoted(key)}`),
     contentType: contentType ?? defaultContentType,
-    ttlSeconds: ttl ?? undefined
+    ttlSeconds: ttl ?? undefined,
+    keepsExpiry: keepTtl
   }
 }
 

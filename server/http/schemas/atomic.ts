@@ -6,7 +6,8 @@ import {
   nullable,
   operation,
   optionalFields,
-  text
+  text,
+  yesOrNo
 } from '../../../core/schema-parts.ts'
 import { batchResult, etags } from './batch.ts'
 import { bucketParams, idempotencyKeySchema, quorumErrors, ttlSchema, writeQuery } from './data.ts'
@@ -26,6 +27,7 @@ const write = Type.Object(
       value: text('base64'),
       contentType: anyText,
       ttl: nullable(ttlSchema),
+      keepTtl: yesOrNo('Keep the expiry of the value whose ETag is in ifMatch'),
       ...conditions
     }).properties
   },

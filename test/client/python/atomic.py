@@ -103,4 +103,49 @@ async def race():
 
 
 asyncio.run(race())
+
+
+# An edit keeps what it does not name.
+def state(key):
+    read = client.get(numbers.name, key)
+    return read.expires, read.content_type, dict(read.meta)
+
+
+def draft(key):
+    client.put(numbers.name, key, "1", ttl=5000, content_type="text/x-draft", meta={"owner": "ada"})
+    return state(key)
+
+
+edits = [
+    lambda key, **named: client.update(numbers.name, key, lambda _: "2", **named),
+    lambda key, **named: numbers.update(key, lambda _: 2, **named),
+    lambda key, **named: numbers.transaction(lambda tx: tx.get(key) and tx.put(key, 2, **named)),
+    lambda key, **named: numbers.atomic().check(numbers.get(key)).put(key, 2, **named).commit(),
+]
+for edit in edits:
+    before = draft("draft")
+    edit("draft")
+    assert (numbers.get("draft").value, state("draft")) == (2, before)
+    edit("draft", ttl=0, content_type="text/plain")
+    assert state("draft") == (None, "text/plain", {"owner": "ada"})
+for edit in edits[:2]:
+    before = draft("draft")
+    edit("draft", meta={})
+    assert state("draft") == (*before[:2], {})
+
+
+async def edit_draft(tx):
+    tx.put("draft", (await tx.get("draft")).value + 1)
+
+
+async def edit_twice():
+    async with AsyncClient(client.nodes, timeout=60) as anneal:
+        handle = AsyncConsistentBucket(anneal, numbers.name)
+        await handle.update("draft", lambda count: count + 1)
+        await handle.transaction(edit_draft)
+
+
+before = draft("draft")
+asyncio.run(edit_twice())
+assert (numbers.get("draft").value, state("draft")) == (3, before)
 client.close()

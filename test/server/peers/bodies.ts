@@ -450,7 +450,7 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
         fc.record(
           {
             ...{ key: bytes, ifMatch: text, ifNoneMatch: text, isPut: bool, isDelete: bool },
-            ...{ value: bytes, contentType: text, ttlMs: milliseconds }
+            ...{ value: bytes, contentType: text, ttlMs: milliseconds, keepsExpiry: bool }
           },
           plain
         ),

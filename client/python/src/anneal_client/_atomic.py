@@ -10,6 +10,7 @@ from typing import Any, Generic, TypeAlias, TypeVar, overload
 from . import _typed, batch
 from ._arguments import checked
 from ._caller import Answer, Call, Caller
+from ._edit import expiry_of
 from ._effects import Sleep, Steps, T
 from ._errors import AnnealError, ConflictError, PreconditionFailedError, WrongTypeError, invalid
 from ._requests import JSON_HEADERS, Quorum, Ttl, json_body, seconds_of, segment, with_query
@@ -21,10 +22,20 @@ _KEYS_MAX = 16
 # `get_many` starts no further attempt at a snapshot after this time.
 _SNAPSHOT_SECONDS = 10
 
+
+@dataclass(frozen=True)
+class _Put:
+    """The JSON of a value, and what its put names. An atomic write cannot name metadata."""
+
+    data: bytes
+    ttl: int | None
+    content_type: str | None
+
+
 _Check: TypeAlias = tuple[str, str | None]
 """A key with its ETag, or with None if it must have no value."""
-_Writes: TypeAlias = dict[str, tuple[bytes, int | None] | None]
-"""The last write of each key: its JSON and its time to live, or None for a delete."""
+_Writes: TypeAlias = dict[str, _Put | None]
+"""The last write of each key. None is a delete."""
 _Reads: TypeAlias = dict[str, Value | None]
 _Self = TypeVar("_Self", bound="_BaseAtomicWrite[Any]")
 
@@ -73,8 +84,11 @@ class Attempts:
                 self._retries = UpdateRetries(self._deadline - time.monotonic())
                 return result
 
-    def send(self, checks: Sequence[_Check], writes: _Writes) -> Steps[None]:
-        """Sends one atomic write. Raises PreconditionFailedError or ConflictError if it is refused."""
+    def send(self, checks: Sequence[_Check], writes: _Writes, found: _Reads) -> Steps[None]:
+        """Sends one atomic write, whose puts edit the values in `found`.
+
+        Raises PreconditionFailedError or ConflictError if it is refused.
+        """
         count = len({key for key, _ in checks} | writes.keys())
         if count == 0:
             return
@@ -88,7 +102,8 @@ class Attempts:
             {"key": key, "ifNoneMatch": "*"} if etag is None else {"key": key, "ifMatch": etag}
             for key, etag in checks
         ]
-        body = json_body({"checks": conditions, "ops": [_operation_of(*write) for write in writes.items()]})
+        ops = [_operation_of(self._bucket, key, put, found.get(key)) for key, put in writes.items()]
+        body = json_body({"checks": conditions, "ops": ops})
         try:
             (yield from self.retrying(lambda: self._post(body, is_write=bool(writes)))).json("committed")
             self._bucket.backoff.note()
@@ -135,7 +150,7 @@ class Attempts:
             groups = [[check for check in checks if check[1] is None]]
             groups += [present[start : start + _KEYS_MAX] for start in range(0, len(present), _KEYS_MAX)]
         for group in groups:
-            yield from self.send(group, {})
+            yield from self.send(group, {}, {})
 
     def _post(self, body: bytes, *, is_write: bool) -> Steps[Answer]:
         def post(caller: Caller, name: str) -> Steps[Answer]:
@@ -213,11 +228,19 @@ def _checks_of(reads: _Reads) -> list[_Check]:
     return [(key, read.etag if read else None) for key, read in reads.items()]
 
 
-def _operation_of(key: str, put: tuple[bytes, int | None] | None) -> Mapping[str, object]:
+def _operation_of(bucket: Typed[Any], key: str, put: _Put | None, old: Value | None) -> Mapping[str, object]:
+    """Returns a write as JSON. A put keeps what it does not name of the value `old`."""
     if put is None:
         return {"op": "delete", "key": key}
-    value = b64encode(put[0]).decode()
-    return {"op": "put", "key": key, "value": value, "contentType": "application/json", "ttl": put[1]}
+    expiry = expiry_of([old] if old else [], put.ttl, bucket.ttl)
+    return {
+        "op": "put",
+        "key": key,
+        "value": b64encode(put.data).decode(),
+        "contentType": put.content_type or (old.content_type if old else "application/json"),
+        "ttl": seconds_of(expiry["ttl"]),
+        **({"keepTtl": True} if "keep_ttl" in expiry else {}),
+    }
 
 
 class _BaseAtomicWrite(Generic[V]):
@@ -255,8 +278,11 @@ class _BaseAtomicWrite(Generic[V]):
         return self
 
     @checked
-    def put(self: _Self, key: str, value: V, *, ttl: Ttl | None = None) -> _Self:
-        self._writes[key] = (self._bucket.encode(key, value), seconds_of(self._bucket.ttl_or(ttl)))
+    def put(
+        self: _Self, key: str, value: V, *, ttl: Ttl | None = None, content_type: str | None = None
+    ) -> _Self:
+        """Stores a value. A key whose entry is checked keeps what the arguments do not name."""
+        self._writes[key] = _Put(self._bucket.encode(key, value), seconds_of(ttl), content_type)
         return self
 
     @checked
@@ -271,9 +297,12 @@ class _BaseAtomicWrite(Generic[V]):
             if etags[key] != etag:
                 return CommitResult(ok=False, key=key)
         attempts = Attempts(self._bucket, seconds)
+        # A check has only the ETag. If this read finds another value, the check fails.
+        edited = [key for key, etag in etags.items() if etag is not None and self._writes.get(key)]
+        found = (yield from attempts.retrying(lambda: _read(self._bucket, edited))) if edited else {}
         while True:
             try:
-                yield from attempts.send(list(etags.items()), self._writes)
+                yield from attempts.send(list(etags.items()), self._writes, found)
                 return CommitResult(ok=True)
             except PreconditionFailedError as error:
                 return CommitResult(ok=False, key=error.problem.get("key"))
@@ -312,10 +341,10 @@ class _BaseTransaction(Generic[V]):
         self._has_ended = False
 
     @checked
-    def put(self, key: str, value: V, *, ttl: Ttl | None = None) -> None:
-        """Stores a value when the transaction commits. Like any put, it sets the expiry anew."""
+    def put(self, key: str, value: V, *, ttl: Ttl | None = None, content_type: str | None = None) -> None:
+        """Stores a value at the commit. A key that was read keeps what the arguments do not name."""
         self._refuse_if_ended()
-        self._writes[key] = (self._bucket.encode(key, value), seconds_of(self._bucket.ttl_or(ttl)))
+        self._writes[key] = _Put(self._bucket.encode(key, value), seconds_of(ttl), content_type)
 
     @checked
     def delete(self, key: str) -> None:
@@ -336,7 +365,7 @@ class _BaseTransaction(Generic[V]):
 
     def _entry_of(self, key: str) -> TransactionEntry[V] | None:
         if key in self._writes:
-            data = put[0] if (put := self._writes[key]) else None
+            data = put.data if (put := self._writes[key]) else None
         else:
             data = read.value if (read := self._reads[key]) else None
         return None if data is None else TransactionEntry(key, self._bucket.decode(key, data))
@@ -351,7 +380,7 @@ class _BaseTransaction(Generic[V]):
         writes = {} if has_raised else self._writes
         try:
             if writes:
-                yield from self._attempts.send(_checks_of(self._reads), writes)
+                yield from self._attempts.send(_checks_of(self._reads), writes, self._reads)
             elif not self._reads.keys() <= self._snapshot.keys():
                 yield from self._attempts.confirm(self._reads)
         except (PreconditionFailedError, ConflictError) as refusal:

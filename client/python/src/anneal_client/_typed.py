@@ -4,7 +4,7 @@ import dataclasses
 import enum
 import json
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -13,6 +13,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeAlias, TypeVar
 from . import _buckets, _listing, _reads, _update, _watch, _writes, batch
 from ._buckets import BucketType
 from ._caller import Caller
+from ._edit import oldest_first
 from ._effects import Emit, Sleep, Steps, Stream, T
 from ._errors import (
     AccessDeniedError,
@@ -99,8 +100,7 @@ class Typed(Generic[V]):
 
     def values_of(self, key: str, versions: Sequence[Version]) -> list[V]:
         """Returns the values with the oldest first."""
-        ordered = sorted(versions, key=lambda one: one.last_modified.timestamp() if one.last_modified else 0)
-        return [self.decode(key, version.value) for version in ordered]
+        return [self.decode(key, version.value) for version in oldest_first(versions)]
 
     def merged(self, key: str, values: list[V]) -> V:
         if len(values) == 1:
@@ -481,6 +481,8 @@ def update(
     updater: Callable[[V | None], V | NoValue],
     *,
     ttl: Ttl | None = None,
+    content_type: str | None = None,
+    meta: Mapping[str, str] | None = None,
     retry_for: float = RETRY_SECONDS,
     r: Quorum | None = None,
     w: Quorum | None = None,
@@ -489,15 +491,16 @@ def update(
     """Passes the value of a key, or None, to `updater`, and stores and returns the result.
 
     `updater` runs again if another client was first. If it raises, nothing is written. The key keeps its
-    expiry unless `ttl` is given. If `updater` returns `DELETE_KEY` or `UNCHANGED`, the update returns what
-    the key then has. After `retry_for` seconds, it raises ConflictError. It retries transient errors
-    for ten seconds.
+    expiry, its content type and its metadata unless others are given. If `updater` returns `DELETE_KEY` or
+    `UNCHANGED`, the update returns what the key then has. After `retry_for` seconds, it raises ConflictError.
+    It retries transient errors for ten seconds.
     """
 
     def compute(held: list[V]) -> V | NoValue:
         return updater(bucket.merged(key, held) if held else None)
 
-    return (yield from _change(bucket, key, compute, ttl, retry_for=retry_for, r=r, w=w, sloppy=sloppy))
+    options: dict[str, Any] = {"meta": meta, "retry_for": retry_for, "r": r, "w": w, "sloppy": sloppy}
+    return (yield from _change(bucket, key, compute, ttl, content_type, **options))
 
 
 def _change(
@@ -505,6 +508,7 @@ def _change(
     key: str,
     compute: Callable[[list[V]], V | NoValue],
     ttl: Ttl | None,
+    content_type: str | None = None,
     **options: Any,
 ) -> Steps[V | None]:
     kept: list[Version] = []
@@ -514,7 +518,8 @@ def _change(
         kept[:] = versions if value is NoValue.UNCHANGED else []
         if isinstance(value, NoValue):
             return value
-        return _update.Content(bucket.encode(key, value), content_type=None if versions else _JSON)
+        named_type = content_type or (None if versions else _JSON)
+        return _update.Content(bucket.encode(key, value), content_type=named_type)
 
     updated = yield from write(
         bucket,

@@ -7,6 +7,7 @@ from typing import Any, Final, TypeAlias
 
 from ._buckets import BucketType
 from ._caller import Caller
+from ._edit import expiry_of, kept_meta_of
 from ._effects import Sleep, Steps, TakeTurn
 from ._errors import AnnealError, PreconditionFailedError
 from ._reads import get
@@ -72,7 +73,8 @@ def update(
     After `retry_for` seconds, it raises ConflictError. It retries transient errors for ten seconds, and an
     unknown outcome not at all.
     Updates of one key by one client run one after the other, so `merge` must not update its own key.
-    The key keeps its expiry and its content type unless others are given, but not its metadata.
+    The key keeps its expiry, its content type and its metadata unless others are given. `ttl=0` removes the
+    expiry, and `meta={}` the metadata.
     `ttl_if_new` applies only to a key without a value.
     """
     yield TakeTurn(key_path(bucket, key))
@@ -85,8 +87,9 @@ def update(
             yield Sleep(retries.pause_after(error, may_retry=error.is_transient))
             continue
         versions = _versions_of(read)
-        expiry = _kept_expiry_of(versions, ttl_if_new) if ttl is None else {"ttl": ttl}
+        expiry = expiry_of(versions, ttl, ttl_if_new)
         kept_type = versions[0].content_type if versions else None
+        kept_meta = kept_meta_of(versions) if meta is None else meta
         merged = merge(versions)
         if merged is UNCHANGED or (merged is DELETE_KEY and not versions):
             return None
@@ -111,7 +114,7 @@ def update(
                     w=w,
                     bucket_type=bucket_type,
                     content_type=content.content_type or content_type or kept_type,
-                    meta=meta if content.meta is None else content.meta,
+                    meta=kept_meta if content.meta is None else content.meta,
                     **{**_basis_of(read), **expiry, **limits},
                 )
                 return Updated(**vars(written), value=value)
@@ -128,23 +131,6 @@ def _versions_of(read: Read) -> list[Version]:
     if isinstance(read, Missing):
         return []
     return list(read.siblings) if isinstance(read, Siblings) else [read]
-
-
-def _kept_expiry_of(versions: list[Version], if_new: Ttl | None) -> Mapping[str, Any]:
-    """Returns the arguments with which a write keeps the expiry. Only the cluster knows the time left."""
-    if not versions:
-        return {"ttl": if_new}
-    if any(version.expires is None for version in versions):
-        return {"ttl": 0}
-    # The time to live applies only if the values expire or are deleted before the write arrives.
-    return {"keep_ttl": True, "ttl": max(1, *map(_lifetime_seconds_of, versions))}
-
-
-def _lifetime_seconds_of(version: Version) -> int:
-    """Returns the whole seconds from the write of a value to its expiry, or 0 if either is unknown."""
-    if version.expires is None or version.last_modified is None:
-        return 0
-    return int((version.expires - version.last_modified).total_seconds())
 
 
 def _basis_of(read: Read) -> Mapping[str, str | None]:
