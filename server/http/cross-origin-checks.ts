@@ -55,7 +55,7 @@ export function hostCheck(
     if (host !== '' && !isKnown(nameOf(host))) {
       throw new AnnealError(
         'forbidden',
-        `without an access token, this node does not answer to the name ${shown(host)}, which a web site could own: use its IP address, add the name to http.allowedHosts, or set http.auth.rootTokenFile and http.auth.metrics`
+        `without an access token, this node does not answer to the name ${shown(host)}, which a web site could own: use its IP address, add the name to http.allowedHosts, or set http.auth.rootTokenFile and leave http.auth.metrics on`
       )
     }
   }

@@ -65,7 +65,7 @@ export function guardRoutes(app: App, http: HttpContext, health: HealthApi): voi
   const { auth } = http.environment.config.http
   for (const name of ['call', 'grant', 'audited']) app.decorateRequest(name)
   app.addHook('onRoute', (route) => {
-    const isOpen = route.url === '/metrics' && !auth.metrics
+    const isOpen = route.url === '/metrics' && (auth.rootTokenFile === null || !auth.metrics)
     const needed = accessOfRoute(String(route.method), route.url)
     const access: RouteAccess = isOpen ? { ...needed, role: 'none' } : needed
     // Metrics name buckets and tokens, so no page may read them while they need no token.
@@ -79,7 +79,7 @@ export function guardRoutes(app: App, http: HttpContext, health: HealthApi): voi
   app.addHook('onRequest', (request, reply, done) => {
     const rules = request.routeOptions.config.rules ?? unknownRoute
     const { operation } = rules.access
-    request.call = new HttpCall(http, request.id, reply.raw, operation, chosenTimeoutOf(request))
+    request.call = new HttpCall(http, request, reply.raw, operation, chosenTimeoutOf(request))
     // A browser sends no access token with a preflight. Without a call of `done`, the request ends here.
     if (request.method === 'OPTIONS' && reply.hasHeader('access-control-allow-methods')) {
       reply.code(204).send()
@@ -151,7 +151,7 @@ function checkHead(request: FastifyRequest, rules: RouteRules): void {
 /** Answers a request that the router rejects before any hook runs. Only an authenticated client learns the reason. */
 export function refuseUnrouted(http: HttpContext, reply: FastifyReply, error: Error): void {
   const { request } = reply
-  request.call = new HttpCall(http, request.id, reply.raw, 'other')
+  request.call = new HttpCall(http, request, reply.raw, 'other')
   // The path may be that of a consistent key.
   const send = /^\/(kv|atomic)\//.test(request.url) ? sendCommandError : sendError
   send(reply, authorizeCall(request.call, 'read', noBucket) ?? error)

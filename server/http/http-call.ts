@@ -1,4 +1,5 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
+import type { FastifyRequest } from 'fastify'
 import { totalLength } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { redact, redacted } from '../../core/redaction.ts'
@@ -21,12 +22,14 @@ export const largeBodyBytes = 16 * 1024
  */
 const pathCharactersMax = 256
 /**
- * How much of a URL is searched for secrets. It is more than an audit line shows, because a secret that is cut off would
+ * How much of a path is searched for secrets. It is more than an audit line shows, because a secret that is cut off would
  * not be recognised.
  */
 const redactedCharactersMax = 16 * pathCharactersMax
 /** Matches the name of a token in a path if it is so long that it may be a root token, sent there by mistake. */
 const longTokenName = /(?<=^\/admin\/tokens\/).{16,}/
+
+type RoutedRequest = Pick<FastifyRequest, 'id' | 'routeOptions' | 'params'>
 
 /** One HTTP request and its response. It is the `Caller` for the gateway, and counts the memory of both bodies. */
 export class HttpCall implements Caller, WatchClient {
@@ -39,6 +42,7 @@ export class HttpCall implements Caller, WatchClient {
   readonly http: HttpContext
   readonly timeoutMs: number | undefined
   heldBackMs = 0
+  readonly #routed: RoutedRequest
   readonly #connection: HttpConnection
   /** The memory of the request's body, from `readBody` until the response is built. */
   #bodyHold: Hold | null = null
@@ -47,13 +51,14 @@ export class HttpCall implements Caller, WatchClient {
 
   constructor(
     http: HttpContext,
-    id: string,
+    routed: RoutedRequest,
     response: ServerResponse,
     operation: GatewayOperation,
     timeoutMs?: number
   ) {
     const request = response.req
-    this.id = id
+    this.id = routed.id
+    this.#routed = routed
     this.request = request
     this.response = response
     this.http = http
@@ -78,11 +83,16 @@ export class HttpCall implements Caller, WatchClient {
     return this.request.headers['traceparent']?.toString()
   }
 
-  /** Describes the request for the audit log. It omits the query, in which a client may have put a secret. */
-  describe(): { requestId: string; method: string | undefined; path: string } {
-    const { method, url = '' } = this.request
-    const [given = ''] = url.slice(0, redactedCharactersMax).split('?', 1)
-    const whole = redact(given.replace(longTokenName, redacted))
+  /**
+   * Describes the request for the log. A key may be a secret, such as a session id. So the path is built from the route and
+   * its other parameters, and is null if no route matches.
+   */
+  describe(): { requestId: string; method: string | undefined; path: string | null } {
+    const { method } = this.request
+    const { routeOptions, params } = this.#routed
+    const given = routeOptions.url?.replace(/:(?!key\b)(\w+)/g, (_, name) => Object(params)[name])
+    if (given === undefined) return { requestId: this.id, method, path: null }
+    const whole = redact(given.slice(0, redactedCharactersMax).replace(longTokenName, redacted))
     const path =
       whole.length > pathCharactersMax ? `${whole.slice(0, pathCharactersMax)}...` : whole
     return { requestId: this.id, method, path }

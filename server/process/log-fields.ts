@@ -43,6 +43,17 @@ export function logFields(fields: object, depth = 0): Record<string, unknown> {
   return Object.fromEntries(kept)
 }
 
+/**
+ * Redacts the keys of clients in the result of `logFields`, because a key may be a secret, such as a session id. An event must
+ * give a key in a field named `key`, and the keys of rows in `rowKeys`, and never in its message.
+ */
+export function hideKeys(fields: object): void {
+  for (const [name, value] of Object.entries(fields)) {
+    if (name === 'key' || name === 'rowKeys') Object.assign(fields, { [name]: redacted })
+    else if (typeof value === 'object' && value !== null) hideKeys(value)
+  }
+}
+
 function bounded(value: unknown, depth: number): unknown {
   switch (typeof value) {
     case 'string':

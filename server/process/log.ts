@@ -3,7 +3,7 @@ import { type DestinationStream, pino, stdTimeFunctions } from 'pino'
 import { prettyFactory } from 'pino-pretty'
 import { getOrCreate } from '../../core/maps.ts'
 import type { Clock, Log } from '../../core/ports.ts'
-import { logFields, logText } from './log-fields.ts'
+import { hideKeys, logFields, logText } from './log-fields.ts'
 import { descriptors, openOutput } from './output.ts'
 
 export type LogLevel = keyof Log | 'silent'
@@ -44,7 +44,10 @@ export function createLog(options: LogOptions): AdjustableLog {
     options.pretty ? prettyStream(destination, descriptor) : destination
   )
   const log = logTo((level, fields, message) => {
-    if (logger.isLevelEnabled(level)) logger[level](logFields(fields), logText(message))
+    if (!logger.isLevelEnabled(level)) return
+    const shown = logFields(fields)
+    if (!logger.isLevelEnabled('debug')) hideKeys(shown)
+    logger[level](shown, logText(message))
   })
   return {
     ...log,

@@ -45,13 +45,13 @@ export function respondToDamage(
       distrust(key)
     },
     onSystemRowDamage(rowKey: Buffer, reason: string): void {
-      const fields = { kind: rowKey.toString('latin1', 0, 1), row: toHex(rowKey), reason }
+      const fields = { kind: rowKey.toString('latin1', 0, 1), rowKeys: [toHex(rowKey)], reason }
       log.error(fields, 'a system row is damaged and counts as missing')
       events.onSystemRowDamage(rowKey, reason)
       store.noteLoss(`damaged row: ${reason}`)
     },
     onMalformed(keys: readonly Buffer[], range: RowRange): void {
-      const fields = { rows: keys.slice(0, keysLoggedMax).map(toHex), count: keys.length }
+      const fields = { rowKeys: keys.slice(0, keysLoggedMax).map(toHex), count: keys.length }
       log.error(fields, 'keys in the database are damaged; fetching their rows from other replicas')
       void store.changeSystemRows(deletionsOf(keys))
       events.onUnreadable(range)
@@ -62,7 +62,7 @@ export function respondToDamage(
       const from = toHex(range.from)
       if (unreadable.has(from) || unreadable.size >= unreadablePlacesMax) return
       unreadable.add(from)
-      const fields = { from, to: toHex(range.to), reason }
+      const fields = { rowKeys: [from, toHex(range.to)], reason }
       log.error(fields, 'part of the database cannot be read; fetching it from other replicas')
       events.onUnreadable(range)
       store.noteLoss(`unreadable rows: ${reason}`)

@@ -116,8 +116,7 @@ test('each request on a shared connection is judged by its own token', async (t)
 })
 
 test('a long path does not make a long audit line', async () => {
-  await ask(node, null, `GET /kv/cart/${'x'.repeat(10_000)}`)
-  const isCut = (line: Record<string, unknown>) =>
-    /^\/kv\/cart\/x{247}\.\.\.$/.test(String(line['path']))
+  await ask(node, null, `GET /kv/${'x'.repeat(1000)}/key`)
+  const isCut = (line: Record<string, unknown>) => /^\/kv\/x{252}\.\.\.$/.test(String(line['path']))
   await node.until('logged the refusal', () => node.log.some(isCut))
 })

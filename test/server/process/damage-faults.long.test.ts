@@ -89,7 +89,7 @@ for (const [what, value] of Object.entries(values)) {
     }
     const line = await victim.logged(/damaged/, from)
     assert.equal(line['level'], 'error')
-    assert.equal(line['key'], String(value.length), JSON.stringify(line))
+    assert.deepEqual([line['bucket'], line['key']], ['damage', '[redacted]'])
     assert.ok((await damagedRows()) > 0)
     await victim.until('was healed', async () => {
       const alone = await get(victim.url, `/kv/${path}?r=1`)

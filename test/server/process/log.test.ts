@@ -55,6 +55,18 @@ describe('log', () => {
     assert.equal(lines.all.length, 2)
   })
 
+  test('keys are shown only at the level debug', () => {
+    const error = new AnnealError('internal', 'it failed', { key: 'session-id' })
+    for (const fields of [{ key: 'session-id' }, { rowKeys: ['session-id'] }, { error }]) {
+      for (const level of ['debug', 'info', 'error'] as const) {
+        const lines = new Lines()
+        logTo(lines, level).error(fields, 'event')
+        assert.equal(lines.all.join().includes('session-id'), level === 'debug')
+      }
+    }
+    assert.deepEqual(error.details, { key: 'session-id' })
+  })
+
   test('credentials are redacted at any depth', () => {
     const lines = new Lines()
     const secret = 'hunter2'
