@@ -35,9 +35,14 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
   const { options, terminal, print } = invocation
   const url = URL.parse(address)
   if (url === null || !/^\/?\d*$/.test(url.pathname)) {
-    throw usageExit('the source is not of the form redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]')
+    throw usageExit('the source is not of the form redis://[USER@]HOST[:PORT][/DATABASE]')
   }
-  url.password ||= encodeURIComponent(terminal.env['REDISCLI_AUTH'] ?? '')
+  if (url.password !== '') {
+    throw usageExit(
+      'every user of this machine can read a command line: take the password out of the URL, and set REDISCLI_AUTH'
+    )
+  }
+  url.password = encodeURIComponent(terminal.env['REDISCLI_AUTH'] ?? '')
   const source = new RedisShards(url)
   const report = new RedisImportReport(terminal, options)
   try {

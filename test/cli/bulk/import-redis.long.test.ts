@@ -70,7 +70,13 @@ test('the keys of a Valkey survive an import, an export and a backup', {
     assert.ok(Math.abs(Number(expiry.slice(1)) - 4e12) <= Date.now() - startMs, expiry)
   }
 
-  const refused = await runAnneal(['import', `redis://:mistaken@127.0.0.1:${port}`], { env })
+  const shown = await runAnneal(['import', `redis://:mistaken@127.0.0.1:${port}`], { env })
+  assert.equal(shown.exitCode, 2)
+  assert.match(shown.stderr, /take the password out of the URL/)
+  assert.doesNotMatch(shown.stderr, /mistaken/)
+  const refused = await runAnneal(['import', `redis://127.0.0.1:${port}`], {
+    env: { ...env, REDISCLI_AUTH: 'mistaken' }
+  })
   assert.match(refused.stderr, /cannot read from the Redis server at .*WRONGPASS/)
   assert.doesNotMatch(refused.stderr, /mistaken/)
 
