@@ -36,6 +36,7 @@ import { createGrpcTransport } from './peers/grpc/transport.ts'
 import { withAnyPorts } from './process/any-port.ts'
 import { claimDirectory, markFeatureLevel } from './process/directory-format.ts'
 import { lockDirectory } from './process/directory-lock.ts'
+import { checkProtections, recordProtections } from './process/directory-protections.ts'
 import { type DiskSpace, reserveBytesMin } from './process/disk-watch.ts'
 import { LiveSettings } from './process/live-settings.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
@@ -91,7 +92,7 @@ interface ProcessParts
 /**
  * Runs one node until SIGTERM, SIGINT or a failure.
  *
- * Errors: AnnealError if the data directory, an address or a setting prevents the start.
+ * Errors: AnnealError or ConfigError if the data directory, an address or a setting prevents the start.
  */
 export async function runNode(start: NodeStart, extraRoutes: ExtraRoutes): Promise<void> {
   const { config } = start
@@ -112,6 +113,7 @@ export async function runNode(start: NodeStart, extraRoutes: ExtraRoutes): Promi
   )
   const tracer = await openTracing(config, log)
   await claimDirectory(data, featureLevelMaxOf(config))
+  await checkProtections(config)
   const lock = await lockDirectory(data)
   try {
     const parts: ProcessParts = {
@@ -174,6 +176,7 @@ async function serve(
   let redis: RedisListener
   try {
     const gateway = new Gateway(gatewayApi, connectionsMax(config), parts.tracer)
+    await recordProtections(config, node.cluster.tokens.all, log)
     http = await startHttpServer(api, gateway, { tls: parts.tls.http, supervisor, extraRoutes })
     redis = new RedisListener(redisApiOf(node), gateway)
     if (supervisor === null) await redis.listen()
