@@ -13,7 +13,7 @@ export function registerStart(program: CliCommand): void {
   const command = addCommand(program, 'start', {
     summary: 'run one node in the foreground',
     details:
-      'Without settings, the node starts a single-node cluster and serves with one copy of each key.\n\n' +
+      'Without settings, the node starts a single-node cluster and serves with one copy of each key. If its peer address is not on loopback, it waits for anneal init or cluster.expectedNodes instead.\n\n' +
       'SIGTERM and SIGINT stop the node gracefully. SIGHUP reloads the TLS files, the log level, the seeds, cluster.expectedNodes, and the interval, rate limits and CPU share of repair. Flags override ANNEAL_* variables, which override the configuration file.',
     examples: [
       'start',
@@ -60,7 +60,7 @@ export function addSettingFlags(command: CliCommand): CliCommand {
       '--processes <number>',
       'the number of processes, or auto for one per core (default: 1)'
     )
-    .option('--set <path=value>', 'any other setting; may be repeated', appendTo, [])
+    .option('--set <path=value>', 'any other setting but a secret; may be repeated', appendTo, [])
 }
 
 export function configSourcesOf(flags: ConfigFlags, { env }: Terminal): ConfigSources {

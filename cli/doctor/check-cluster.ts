@@ -87,7 +87,22 @@ export async function checkCluster(
     const advice = distinct(found.flatMap((each) => each.advice || []))
     return { ...doctorCheck(name, outcome, text, advice.join('; ')), isAboutCluster: true }
   })
-  return { checks: all, history: report.history }
+  return { checks: [...all, ...(await checkAccess(client))], history: report.history }
+}
+
+/** Says whether the node that answers needs tokens. A client that may not read the settings gets no such check. */
+async function checkAccess(client: AnnealClient): Promise<DoctorCheck[]> {
+  const report = await client.config().catch(() => null)
+  if (report === null) return []
+  const settings = new Map(report.settings.map(({ name, value }) => [name, value]))
+  const hasTokens = settings.get('http.auth.rootTokenFile') !== null
+  const outcome = !hasTokens && settings.get('http.auth.open') === true ? 'warn' : 'ok'
+  const text = hasTokens
+    ? `${report.node} needs a token from every client`
+    : `${report.node} serves without tokens: every client that reaches it may do anything`
+  const advice =
+    'keep its ports on a trusted network, or see docs/how-to/secure-a-cluster.md#secure-a-running-cluster'
+  return [{ ...doctorCheck('access', outcome, text, advice), isAboutCluster: true }]
 }
 
 /** The finding of another check may already explain why requests fail, or why a member has not answered. */

@@ -33,3 +33,8 @@ function notAnAddress(text: string): AnnealError {
 export function formatAddress({ host, port }: Address): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
 }
+
+/** Whether only this machine can reach a `host:port`. */
+export function isLoopback(address: string): boolean {
+  return /^(localhost|\[::1\]|127(\.\d{1,3}){3}):\d+$/i.test(address)
+}

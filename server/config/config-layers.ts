@@ -37,13 +37,16 @@ export type ConfigFlags = {
   readonly [Flag in (typeof namedFlags)[number] | 'config']?: string | undefined
 } & { readonly set?: readonly string[] | undefined }
 
-/** Reads the settings from the flags of `anneal start`. */
+/** Reads the settings from the flags of `anneal start`. It refuses a secret. */
 export function flagLayer(flags: ConfigFlags): Layer {
   const layer = new Layer()
   const set = (path: string, text: string, source: string) => {
     const setting = settingsByPath.get(path)
     const members = groups.get(path)?.map((member) => member.path)
-    if (setting !== undefined) layer.set(setting, parseText(setting, text), source)
+    if (setting?.secret) {
+      const advice = `put it into a file, and name that in ${setting.variables[0]}_FILE`
+      layer.report(path, source, `every user of this machine can read a command line; ${advice}`)
+    } else if (setting !== undefined) layer.set(setting, parseText(setting, text), source)
     else if (members === undefined) layer.reportUnknown(path, text, source, settingsByPath)
     else layer.report(path, source, `is a group; set one of ${members.join(', ')}`)
   }

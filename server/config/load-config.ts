@@ -1,6 +1,7 @@
 import type { Log } from '../../core/ports.ts'
 import { amount } from '../../core/wording.ts'
 import { replicaCount } from '../../ring/replication.ts'
+import { isLoopback } from './address.ts'
 import { formatByteSize } from './byte-size.ts'
 import type { Contradiction } from './config-error.ts'
 import { ConfigError, refuseContradictions } from './config-error.ts'
@@ -12,11 +13,12 @@ import {
   flagLayer,
   type ReadFile
 } from './config-layers.ts'
+import { isPublishedSecret, whyGuessable } from './guessable-secret.ts'
 import { processProblems } from './processes.ts'
 import { describeReplication, replicationOf } from './replicas-setting.ts'
 import { type Config, configSchema } from './schema.ts'
 import { isDefinition, type SettingTree } from './setting-kinds.ts'
-import { missingTlsSettings } from './tls-settings.ts'
+import { missingTlsSettings, tlsListeners, tlsSettingsOf } from './tls-settings.ts'
 
 export interface ConfigSources {
   readonly flags: ConfigFlags
@@ -76,13 +78,7 @@ function findContradictions(config: Config): readonly Contradiction[] {
     const problem = `${quorum} can never be reached: there ${replicas === 1 ? 'is' : 'are'} ${amount(replicas, 'replica')} (${describeReplication(replicationOf(replication))})`
     report(`replication.${name}`, problem, 'lower it, or use quorum')
   }
-  // Without a secret, any host on the network could join the cluster or forge a causal context.
-  const exposed = (['peer', 'http'] as const).find((name) => !isLoopback(node[name]))
-  if (exposed !== undefined && cluster.secret === null && !cluster.insecure) {
-    const problem = `is missing, and node.${exposed} ${node[exposed]} is not a loopback address`
-    const advice = 'set ANNEAL_CLUSTER_SECRET_FILE, or accept the risk with cluster.insecure: true'
-    report('cluster.secret', problem, advice)
-  }
+  problems.push(...secretProblems(config))
   const forClients = Object.entries({ 'node.http': node.http, 'redis.listen': redis.listen })
   const open = forClients.find(([, address]) => address !== null && !isLoopback(address))
   if (http.auth.rootTokenFile === null && !http.auth.open && open !== undefined) {
@@ -124,9 +120,30 @@ function findContradictions(config: Config): readonly Contradiction[] {
   return problems
 }
 
-/** Whether only this machine can reach a `host:port`. */
-export function isLoopback(address: string): boolean {
-  return /^(localhost|\[::1\]|127(\.\d{1,3}){3}):\d+$/i.test(address)
+/**
+ * Refuses an address beyond loopback unless the secret keeps strangers out. Otherwise any host on the network could join the
+ * cluster or forge a causal context. `cluster.previousSecret` may be weak, so that a weak secret can be replaced node by node.
+ */
+function secretProblems(config: Config): Contradiction[] {
+  const { node, cluster, http } = config
+  const exposed = (['peer', 'http'] as const).find((name) => !isLoopback(node[name]))
+  if (exposed === undefined || cluster.insecure) return []
+  const where = `node.${exposed} ${node[exposed]} is not a loopback address`
+  if (cluster.secret === null) {
+    const advice = 'set ANNEAL_CLUSTER_SECRET_FILE, or accept the risk with cluster.insecure: true'
+    return [['cluster.secret', `is missing, and ${where}`, advice]]
+  }
+  const isSecured =
+    http.auth.rootTokenFile !== null ||
+    tlsListeners.some((listener) => tlsSettingsOf(config, listener).cert !== null)
+  const weakness =
+    isSecured && isPublishedSecret(cluster.secret)
+      ? 'is the one that is published with the sources, although the node has tokens or TLS'
+      : whyGuessable(cluster.secret)
+  if (weakness === null) return []
+  const advice =
+    'create a secret with `head -c 32 /dev/urandom | base64 > FILE`, and set ANNEAL_CLUSTER_SECRET_FILE. A running cluster keeps the old one as cluster.previousSecret until all nodes have the new one'
+  return [['cluster.secret', `${weakness}, and ${where}`, advice]]
 }
 
 /** Warns of a setting that is accepted only so that the files of earlier releases still start. */

@@ -2,7 +2,7 @@
 
 import { availableParallelism, hostname } from 'node:os'
 import { basename, dirname, join, resolve } from 'node:path'
-import { formatAddress, parseAddress, portMax } from './address.ts'
+import { formatAddress, isLoopback, parseAddress, portMax } from './address.ts'
 import { formatByteSize } from './byte-size.ts'
 import type { Contradiction } from './config-error.ts'
 import { memoryBudget } from './memory-budget.ts'
@@ -93,6 +93,23 @@ export function hasOnlyOwnSeeds(seeds: readonly string[], own: readonly Config['
     (seed) =>
       addresses.includes(seed) || addresses.includes(seed.replace(/^localhost:/, '127.0.0.1:'))
   )
+}
+
+/**
+ * Returns the number of hosts that bootstrap a cluster by themselves, or 0 if the host waits for an operator. A host that
+ * other machines can reach must be told, because it may be a member whose volume is not mounted.
+ */
+export function expectedHostsOf(
+  { cluster, seeds }: Pick<Config, 'cluster' | 'seeds'>,
+  own: readonly Config['node'][]
+): number {
+  if (cluster.expectedNodes > 0) return cluster.expectedNodes
+  return own.every(hasLoopbackPeer) && hasOnlyOwnSeeds(seeds, own) ? 1 : 0
+}
+
+/** Whether only this machine can reach the peer port of a node. */
+export function hasLoopbackPeer({ peer, advertisePeer }: Config['node']): boolean {
+  return isLoopback(peer) && isLoopback(advertisePeer ?? peer)
 }
 
 /** Replaces a wildcard address with the name of this machine. */

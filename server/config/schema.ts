@@ -114,7 +114,7 @@ export const configSchema = {
     ),
     secret: optional(
       secret,
-      'The secret that all nodes share. Nodes with different secrets refuse each other. Without a secret, only loopback addresses are allowed.'
+      'The secret that all nodes share. Nodes with different secrets refuse each other. Without a random secret of at least 16 characters, only loopback addresses are allowed.'
     ),
     previousSecret: optional(
       secret,
@@ -125,7 +125,11 @@ export const configSchema = {
       false,
       'Also accept nodes and causal contexts without a secret, while a cluster gets its first one.'
     ),
-    insecure: setting(flag, false, 'Allow non-loopback addresses without a secret.'),
+    insecure: setting(
+      flag,
+      false,
+      'Allow non-loopback addresses without a secret, or with one that can be guessed.'
+    ),
     partitions: setting(
       partitionCount,
       256,
@@ -139,7 +143,7 @@ export const configSchema = {
     expectedNodes: setting(
       integer(0, membersMax),
       0,
-      'The number of initial hosts. The cluster bootstraps when the empty nodes of this many hosts can reach each other. If a seed does not answer, the nodes wait for it, unless this many seeds have answered and are a majority of the seeds. With 0, a node waits for `anneal init` or a join. If its seeds name no other node, it starts a single-node cluster instead.'
+      'The number of initial hosts. The cluster bootstraps when the empty nodes of this many hosts can reach each other. If a seed does not answer, the nodes wait for it, unless this many seeds have answered and are a majority of the seeds. With 0, a node waits for `anneal init` or a join. If its peer address is on loopback and its seeds name no other node, it starts a single-node cluster instead.'
     ),
     // The default is longer than the two seconds within which a cluster dials a missing member and gives it the metadata.
     foundingDelayMs: setting(
@@ -373,7 +377,11 @@ export const configSchema = {
         false,
         'Allow a non-loopback `node.http` or `redis.listen` without a root token: every client may then do anything.'
       ),
-      metrics: setting(flag, false, 'With a root token, `/metrics` needs a token too.')
+      metrics: setting(
+        flag,
+        true,
+        'With a root token, `/metrics` needs a token too. With false, any client can read the names of buckets and tokens there.'
+      )
     }
   },
   redis: {
@@ -406,7 +414,11 @@ export const configSchema = {
     )
   },
   log: {
-    level: setting(oneOf('debug', 'info', 'warn', 'error'), 'info', 'The lowest level to log.'),
+    level: setting(
+      oneOf('debug', 'info', 'warn', 'error'),
+      'info',
+      'The lowest level to log. Only at `debug` does the log show keys.'
+    ),
     pretty: setting(flag, false, 'Log human-readable lines instead of JSON.'),
     slowRequestMs: setting(
       durationMs(),

@@ -1,7 +1,7 @@
 import type { Contradiction } from './config-error.ts'
 import type { Config } from './schema.ts'
 
-const tlsListeners = ['http', 'peer'] as const
+export const tlsListeners = ['http', 'peer'] as const
 export type TlsListener = (typeof tlsListeners)[number]
 
 /** The paths of the PEM files of one listener. */

@@ -3,6 +3,7 @@ import { readFileSync, statSync } from 'node:fs'
 import { AnnealError, messageOf } from '../../core/errors.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { registerSecret, shownSecretFile } from '../../core/redaction.ts'
+import { isUnexpandedVariable } from '../config/guessable-secret.ts'
 import { hashOfToken } from './credential.ts'
 
 const rereadMs = 250
@@ -79,6 +80,9 @@ function readHashes(path: string): Buffer[] {
   }
   const lines = readFileSync(path, 'utf8').split('\n')
   const tokens = lines.map((line) => line.trim()).filter((line) => line !== '')
+  if (tokens.some(isUnexpandedVariable)) {
+    throw new Error(`${path} holds a variable that was not expanded, instead of a token`)
+  }
   if (tokens.length > 0 && tokens.every((token) => tokenPattern.test(token))) {
     for (const token of tokens) registerSecret(token)
     return tokens.map(hashOfToken)

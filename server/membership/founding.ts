@@ -8,7 +8,7 @@ import { adviceIfDown } from '../../core/wording.ts'
 import { hostCountOf, type Member } from '../../ring/member.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
 import { objectsRange } from '../../storage/rows/keys.ts'
-import { hasOnlyOwnSeeds } from '../config/processes.ts'
+import { expectedHostsOf, hasLoopbackPeer, hasOnlyOwnSeeds } from '../config/processes.ts'
 import { type MembershipParts, missingSiblings } from './membership-parts.ts'
 
 type FoundingParts = Pick<
@@ -180,9 +180,8 @@ export class Founding {
 
   /** The number of hosts that found the cluster by themselves once they have met. Null if the node waits for an operator. */
   get #expectedHosts(): number | null {
-    const { cluster, node, seeds } = this.#parts.config
-    if (cluster.expectedNodes > 0) return cluster.expectedNodes
-    return hasOnlyOwnSeeds(seeds, [node]) ? 1 : null
+    const { config } = this.#parts
+    return expectedHostsOf(config, [config.node]) || null
   }
 
   /**
@@ -262,10 +261,14 @@ export class Founding {
 
   /** Returns the nodes that have met. Errors: `cluster_exists` or `not_ready` if this node cannot take part in a founding now. */
   #checkedNodes(origin: Origin): readonly Member[] {
-    const { selfId } = this.#parts
+    const { selfId, config } = this.#parts
     this.#checkEmpty()
     if (origin === 'automatic' && this.#hasRows !== false) {
       throw notYet(`node ${selfId} ${this.#hasRows ? this.#lostCluster : 'is still starting'}`)
+    }
+    // Otherwise one node that still has `cluster.expectedNodes` would bootstrap with members whose volumes are not mounted.
+    if (origin === 'automatic' && this.#expectedHosts === null && !hasLoopbackPeer(config.node)) {
+      throw notYet(`node ${selfId} has no cluster.expectedNodes, and waits for \`anneal init\``)
     }
     if (this.#isFounding) throw notYet(`node ${selfId} is already bootstrapping one`)
     const obstacle = this.#obstacle

@@ -5,6 +5,7 @@ import { includesMember, type Placement } from '../../ring/layout.ts'
 import { hostCountOf } from '../../ring/member.ts'
 import { majority } from '../../ring/quorum.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
+import { isPublishedSecret } from '../config/guessable-secret.ts'
 import type { MembershipParts } from './membership-parts.ts'
 
 /** It has the shape of a finding of the status. */
@@ -41,7 +42,8 @@ export function setupDangers(
     ...singleCopy(layout),
     ...quorums(setup, replicaCount(layout.replication)),
     ...fewerProcesses(setup, layout, processesOf),
-    ...missingBackup(setup)
+    ...missingBackup(setup),
+    ...publishedSecret(setup)
   ]
 }
 
@@ -210,4 +212,13 @@ function* missingBackup({ backupTimes, clock, config }: Setup): Iterable<SetupDa
     : 'there is no backup: replicas do not protect against an accidental delete, or the loss of all disks'
   const advice = 'run `anneal backup create TARGET`, or schedule backups with `backup.target`'
   yield { severity: 'warning', kind: 'backups', text, advice }
+}
+
+function* publishedSecret({ config }: Setup): Iterable<SetupDanger> {
+  if (!isPublishedSecret(config.cluster.secret ?? '')) return
+  const text =
+    'the cluster has the secret that is published with the sources: any host that reaches a peer port can join'
+  const advice =
+    'use your own secret for real data; see docs/how-to/run-with-compose.md#use-your-own-secret'
+  yield { severity: 'warning', kind: 'identity', text, advice }
 }

@@ -4,7 +4,7 @@ import { distinct, idsOf } from '../../core/lists.ts'
 import { ascending } from '../../core/order.ts'
 import { refuseContradictions } from '../config/config-error.ts'
 import {
-  hasOnlyOwnSeeds,
+  expectedHostsOf,
   processCount,
   processDirectory,
   processNode,
@@ -76,11 +76,10 @@ export async function planHost(config: Config, numbers: readonly number[]): Prom
 
 /** Returns the seeds and `cluster.expectedNodes` for the processes of a host, which are seeds of each other. */
 export function foundingSettingsOf(config: Config, nodes: readonly Config['node'][]) {
-  const { cluster, seeds } = config
   const siblings = nodes.map(({ peer, advertisePeer }) => advertisePeer ?? reachable(peer))
   return {
-    seeds: distinct([...seeds, ...siblings.slice(0, processCount(config))]),
-    expectedNodes: cluster.expectedNodes || (hasOnlyOwnSeeds(seeds, nodes) ? 1 : 0)
+    seeds: distinct([...config.seeds, ...siblings.slice(0, processCount(config))]),
+    expectedNodes: expectedHostsOf(config, nodes)
   }
 }
 

@@ -70,7 +70,7 @@ function environmentOf(podName: string, zone: string, own: YamlNode): Record<str
 function configOf(podName: string, zone: string, own = container, among = objects): Config {
   const config = own.at('args', 2).text
   const settings = find('ConfigMap', 'anneal-settings', among).at('data', basename(config)).text
-  const readFile = (path: string) => (path === config ? settings : 'secret')
+  const readFile = (path: string) => (path === config ? settings : 'the secret of this test')
   return loadConfig({ flags: { config }, env: environmentOf(podName, zone, own), readFile })
 }
 

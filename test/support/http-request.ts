@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { Agent, request } from 'node:http'
+import { bearer, rootToken } from '../processes/harness/root-token.ts'
 
 export interface Sent {
   readonly headers?: Readonly<Record<string, string>>
@@ -135,6 +136,6 @@ export function describe({ status, headers, text }: Received): string {
 
 /** The value of `anneal_http_bytes_in_flight`. */
 export async function heldBytes(url: string): Promise<number> {
-  const { text } = await send(url, 'GET', '/metrics')
+  const { text } = await send(url, 'GET', '/metrics', { headers: bearer(rootToken) })
   return Number(/^anneal_http_bytes_in_flight (\d+)$/m.exec(text)?.[1])
 }

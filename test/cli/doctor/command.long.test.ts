@@ -29,6 +29,7 @@ test('doctor finds full disks, disabled repair and a killed node in a real clust
   const sound = await examine()
   assert.equal(sound.of('reachability').outcome, 'ok')
   assert.equal(sound.of('versions').outcome, 'ok')
+  assert.match(sound.of('access').finding, /n1 serves without tokens/)
   assert.equal(sound.of('disks').outcome, 'fail')
   assert.match(sound.of('disks').finding, /n1 .* free.*n2 .* free.*n3 .* free/)
   assert.match(sound.of('availability').finding, /have full disks\. No key can be written/)

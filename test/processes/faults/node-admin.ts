@@ -1,4 +1,5 @@
 import type { RepairRunStatus, TreeStatus } from '../../../client/index.ts'
+import { bearer, rootToken } from '../harness/root-token.ts'
 import type { ServerProcess } from '../harness/server-process.ts'
 
 const timeoutMs = 20_000
@@ -36,7 +37,10 @@ export class MetricsReading {
 }
 
 export async function metricsOf(node: Pick<ServerProcess, 'url'>): Promise<MetricsReading> {
-  const answer = await fetch(`${node.url}/metrics`, { signal: AbortSignal.timeout(timeoutMs) })
+  const answer = await fetch(`${node.url}/metrics`, {
+    headers: bearer(rootToken),
+    signal: AbortSignal.timeout(timeoutMs)
+  })
   const samples = (await answer.text()).split('\n').flatMap((line): [string, number][] => {
     const [, sample = '', value] = /^(anneal_\S*(?:\{.*\})?) (\S+)$/.exec(line) ?? []
     return sample === '' ? [] : [[sample, Number(value)]]

@@ -2,6 +2,7 @@ import type { ChildProcess } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { withSecretsAsVariables } from '../../support/secret-settings.ts'
 import { program } from './program.ts'
 import { spawnAnneal } from './run-anneal.ts'
 
@@ -28,7 +29,7 @@ export interface ServerSettings {
   readonly advertisePeer?: string | undefined
   readonly redis?: string | undefined
   readonly seeds: readonly string[]
-  /** As after `--set`: `limits.maxInFlightRequests=8`. */
+  /** As after `--set`: `limits.maxInFlightRequests=8`. A secret is passed as a variable instead. */
   readonly set?: readonly string[]
   readonly env?: Readonly<Record<string, string>>
   /** A command that runs Node.js, such as `ip netns exec NAME`. It must `exec` it, so that signals reach the node. */
@@ -97,10 +98,15 @@ export class ServerProcess {
     const args = flags.flatMap(([name, value]) => [`--${name}`, value])
     const advertised = advertisePeer === undefined ? [] : [`node.advertisePeer=${advertisePeer}`]
     const all = [...advertised, ...(this.settings.set ?? []), ...set]
-    const sets = all.flatMap((setting) => ['--set', setting])
+    const { set: plain, env: secrets } = withSecretsAsVariables(all)
+    const sets = plain.flatMap((setting) => ['--set', setting])
     // The pipe stops the node if the test dies. The long timeout allows for a busy machine.
     const env = { ANNEAL_PARENT_PIPE: '1', ANNEAL_HTTP__DEFAULT_TIMEOUT_MS: '30000' }
-    const child = this.launch(['start', ...args, ...sets], { ...env, ...this.settings.env })
+    const child = this.launch(['start', ...args, ...sets], {
+      ...env,
+      ...secrets,
+      ...this.settings.env
+    })
     this.#child = child
     this.#ending = null
     this.#wasToldToEnd = false

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { isLoopback } from '../../../server/config/address.ts'
 import { ConfigError, type ConfigProblem } from '../../../server/config/config-error.ts'
-import { type ConfigSources, isLoopback, loadConfig } from '../../../server/config/load-config.ts'
+import { type ConfigSources, loadConfig } from '../../../server/config/load-config.ts'
 
 const yes = () => 'yes'
 
@@ -101,7 +102,7 @@ const contradictions = [
     /node\.http .* cluster\.insecure: true/
   ],
   [
-    '{node: {http: "0.0.0.0:8801"}, cluster: {secret: x}}',
+    '{node: {http: "0.0.0.0:8801"}, cluster: {secret: the secret of this test}}',
     'http.auth.rootTokenFile',
     /node\.http .* http\.auth\.open: true/
   ],
@@ -119,7 +120,7 @@ for (const [yaml, setting, message] of contradictions) {
 }
 
 test('a secret or cluster.insecure allows a non-loopback peer address', () => {
-  for (const extra of ['secret: x', 'insecure: true']) {
+  for (const extra of ['secret: the secret of this test', 'insecure: true']) {
     const yaml = `{node: {peer: "0.0.0.0:9801"}, cluster: {${extra}}}`
     loadConfig({ flags: { config: 'f' }, env: {}, readFile: () => yaml })
   }

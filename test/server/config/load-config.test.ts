@@ -6,6 +6,7 @@ import { loadConfig } from '../../../server/config/load-config.ts'
 import type { Config } from '../../../server/config/schema.ts'
 import { settings } from '../../../server/config/settings.ts'
 import { tlsSettingsOf } from '../../../server/config/tls-settings.ts'
+import { withSecretsAsVariables } from '../../support/secret-settings.ts'
 
 interface Given {
   readonly flags?: ConfigFlags
@@ -104,18 +105,20 @@ test('every setting can be given by every one of its variables', () => {
     // Raise the related limits, so that no combination is contradictory.
     const others = ['http.requestTimeoutMs=9999', 'limits.maxInFlightBytes=1 GiB']
     others.push(
-      'cluster.secret=s',
+      'cluster.secret=the secret of this test',
       'tls.cert=c',
       'tls.key=k',
       'tls.ca=a',
       'http.auth.rootTokenFile=t'
     )
-    const set = others.filter((other) => !other.startsWith(`${setting.path}=`))
+    const { set, env } = withSecretsAsVariables(
+      others.filter((other) => !other.startsWith(`${setting.path}=`))
+    )
     const text = setting.path === 'limits.maxKeyBytes' ? '99' : written
     for (const variable of setting.variables) {
       const extra = setting.path === 'http.requestTimeoutMs' ? ['http.defaultTimeoutMs=1'] : []
       const extraEnv = { [variable]: setting.path === 'limits.maxInFlightBytes' ? '9 MiB' : text }
-      const config = load({ env: extraEnv, flags: { set: [...set, ...extra] } })
+      const config = load({ env: { ...env, ...extraEnv }, flags: { set: [...set, ...extra] } })
       const keys = setting.path.split('.')
       const leaf = keys.reduce<unknown>((group, key) => Reflect.get(Object(group), key), config)
       const changed = JSON.stringify(leaf) !== JSON.stringify(setting.default)

@@ -39,7 +39,7 @@ test('a bucket at maxKeys refuses puts, and accepts them again after a delete', 
   )
   await n2.until('accepts a new key', async () => (await statusOf('PUT /kv/few/c', 1)) === 204)
   assert.equal(jsonOf(await call('PUT /buckets/few', { maxKeys: null }))['maxKeys'], undefined)
-  const metrics = await (await fetch(`${n2.url}/metrics`)).text()
+  const metrics = (await ask(n2, rootToken, 'GET /metrics')).text
   assert.match(metrics, /^anneal_bucket_keys\{bucket="few"\} [12]$/m)
   assert.match(metrics, /^anneal_bucket_requests_total\{bucket="few"\} \d+$/m)
   assert.match(metrics, /^anneal_token_request_bytes_total\{token="root"\} \d+$/m)

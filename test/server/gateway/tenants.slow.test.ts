@@ -62,7 +62,8 @@ test('a tenant with a quota starts no new bucket, and keeps those that it has', 
 test('the metrics show how full a bucket is, and the status hides that from other tenants', async () => {
   for (const key of ['a', 'b']) await ask(node, rootToken, `PUT /kv/secret/${key}`, 1)
   await ask(node, rootToken, 'PUT /buckets/secret', { maxKeys: 2, maxBytes: 1000 })
-  const metrics = await (await fetch(`${node.url}/metrics`)).text()
+  assert.equal((await ask(node, null, 'GET /metrics')).status, 401)
+  const metrics = (await ask(node, rootToken, 'GET /metrics')).text
   assert.match(metrics, /^anneal_bucket_quota_used_ratio\{bucket="secret"\} 1$/m)
   const other = await createToken(node, 'other', { buckets: ['other'] })
   const statusFor = async (token: string) =>

@@ -16,7 +16,7 @@ const authorization = `Bearer ${rootToken}`
 let cluster: ClusterProcess
 
 before(async () => {
-  const set = ['replication.n=1', `http.cors.origins=${named}`]
+  const set = ['replication.n=1', `http.cors.origins=${named}`, 'http.auth.metrics=false']
   cluster = await ClusterProcess.start({ nodes: 1, partitions: 8, needsTokens: true, set })
 })
 after(async () => {

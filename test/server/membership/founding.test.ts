@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { metadataId } from '../../../server/cluster/table/gossiped-table.ts'
+import type { ConfigFlags } from '../../../server/config/config-layers.ts'
+import { loadConfig } from '../../../server/config/load-config.ts'
+import { expectedHostsOf } from '../../../server/config/processes.ts'
 import { tableRowKey } from '../../../storage/rows/keys.ts'
 import { SimCluster, type SimClusterOptions } from '../../simulator/world/sim-cluster.ts'
 import { storedRow } from '../../simulator/world/stored-row.ts'
@@ -50,8 +53,14 @@ test('an init that comes as soon as the seeds answer founds the cluster with all
   }
 })
 
-test('a node whose seeds name no other founds a cluster of one', async () => {
-  await assertOneCluster(await waiting({ nodes: 1 }))
+test('a node on loopback whose seeds name no other founds a cluster of one', () => {
+  const hostsOf = (flags: ConfigFlags) => {
+    const config = loadConfig({ flags, env: {}, readFile: () => '' })
+    return expectedHostsOf(config, [config.node])
+  }
+  assert.equal(hostsOf({}), 1)
+  assert.equal(hostsOf({ seeds: 'localhost:9801' }), 1)
+  assert.equal(hostsOf({ seeds: '127.0.0.1:9802' }), 0)
 })
 
 test('one of several concurrent inits founds the cluster, and the others are refused', async () => {
@@ -204,10 +213,31 @@ test('a node that a reload leaves alone listens for its cluster before it bootst
   hostOf(cluster, 0).changeSettings(['cluster.expectedNodes=3'])
   void hostOf(cluster, 0).start()
   await cluster.time.advance(10_000)
-  reloadExpectedNodes(hostOf(cluster, 0), 0)
+  reloadExpectedNodes(hostOf(cluster, 0), 1)
   await cluster.time.advance(cluster.nodeAt(0).config.cluster.foundingDelayMs - 100)
   assert.deepEqual(idsOf(cluster), [null])
   await assertOneCluster(cluster)
+})
+
+test('a lone node that other machines can reach bootstraps only if it is told to', async () => {
+  const cluster = await waiting({ nodes: 1 })
+  await cluster.time.advance(60_000)
+  assert.deepEqual(idsOf(cluster), [null])
+  assert.match(cluster.nodeAt(0).lifecycle.unreadiness, /run `anneal init`/)
+  await cluster.settle(cluster.nodeAt(0).founding.init())
+  await assertOneCluster(cluster)
+})
+
+test('the cluster.expectedNodes of one node does not make the others bootstrap', async () => {
+  for (const index of [0, 2]) {
+    const cluster = await waiting()
+    reloadExpectedNodes(hostOf(cluster, index), 3)
+    await cluster.time.advance(10_000)
+    assert.deepEqual(idsOf(cluster), [null, null, null])
+    assert.match(cluster.nodeAt(index).lifecycle.unreadiness, /has no cluster\.expectedNodes/)
+    await cluster.settle(cluster.nodeAt(1).founding.init())
+    await assertOneCluster(cluster)
+  }
 })
 
 test('a later node waits for a join, even if the cluster has no data and too few members', async () => {
@@ -230,7 +260,12 @@ test('nodes that disagree on the number of replicas found no cluster, and say wh
 /** Returns a cluster of three whose first node has founded it alone, and has no other seed than itself. */
 async function grownFromOneNode(seed: number): Promise<SimCluster> {
   const settings = ['seeds=10.0.0.1:9801', 'cluster.autoJoin=true']
-  const cluster = await waiting({ seed, settings })
+  const cluster = new SimCluster({ seed, nodes: 3, expectedNodes: 0, settings })
+  hostOf(cluster, 0).changeSettings(['cluster.expectedNodes=1'])
+  void hostOf(cluster, 0).start()
+  await cluster.time.advance(5000)
+  for (const node of cluster.nodes.slice(1)) void node.start()
+  await cluster.time.advance(5000)
   const hasGrown = ({ ring } = cluster.nodeAt(0).cluster) =>
     ring.memberIds.length === 3 && ring.phase === 'settled'
   assert.ok(await cluster.time.runUntil(hasGrown, 120_000))
@@ -256,9 +291,10 @@ test('the status names a member whose seeds would not lead it back to its cluste
     const { findings } = (await cluster.settle(cluster.nodeAt(0).overview.collect())).overview
     return findings.filter(({ kind }) => kind === 'identity').map(({ text }) => text)
   }
-  assert.deepEqual(await warnings(await waiting({ nodes: 1 })), [])
+  assert.deepEqual(await warnings(await waiting({ nodes: 1, expectedNodes: 1 })), [])
   assert.deepEqual(await warnings(await waiting({ expectedNodes: 3 })), [])
   const [warning = '', ...others] = await warnings(await grownFromOneNode(1))
   assert.match(warning, /^the seeds of n1 name no other member/)
-  assert.deepEqual(others, [])
+  assert.equal(others.length, 1)
+  assert.match(others.join(), /^cluster\.expectedNodes of n1 is too low/)
 })

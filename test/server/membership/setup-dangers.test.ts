@@ -1,8 +1,11 @@
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { test } from 'node:test'
 import { setupDangers } from '../../../server/membership/setup-dangers.ts'
 import { limitedView } from '../../../server/status/describe-cluster.ts'
 import type { Finding } from '../../../server/status/schemas.ts'
+import { SimCluster } from '../../simulator/world/sim-cluster.ts'
 import { agreedOverview, describeFrom, wait } from '../status/watched-cluster.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 
@@ -49,6 +52,15 @@ test('a single copy on several hosts needs force once, and stays in the status a
   assert.deepEqual(warnings, [])
   assert.match(notes.join(), danger)
   assert.doesNotMatch((await cluster.plan({ replicas: 3 })).notes.join(), danger)
+})
+
+test('the status names the published secret', async () => {
+  const path = join(import.meta.dirname, '../../../deploy/secrets/published-secret')
+  const settings = [`cluster.secret=${readFileSync(path, 'utf8').trim()}`]
+  const cluster = new SimCluster({ seed: 1, nodes: 1, settings })
+  assert.ok(await cluster.start())
+  const { findings } = (await cluster.settle(cluster.nodeAt(0).overview.collect())).overview
+  assert.ok(findings.some(({ text }) => text.includes('published with the sources')))
 })
 
 test('the plan and the status name a cluster.expectedNodes that the cluster outgrows', async () => {

@@ -36,7 +36,7 @@ async function open(
       isSalvaged,
       log: silentLog,
       config: loadConfig({
-        flags: { id: 'n1', set: ['cluster.partitions=8', 'cluster.secret=a secret'] },
+        flags: { id: 'n1', set: ['cluster.partitions=8'] },
         env: {},
         readFile: () => ''
       }),

@@ -40,6 +40,14 @@ test('a host with other seeds founds no cluster by itself', onLinux, async () =>
   for (const { config } of plan) assert.equal(config.cluster.expectedNodes, 0)
 })
 
+test('a host that other machines can reach founds no cluster by itself', onLinux, async () => {
+  for (const address of ['node.peer=0.0.0.0:9801', 'node.advertisePeer=10.0.0.1:9801']) {
+    const set = [address, 'cluster.insecure=true']
+    const plan = await planHost(load({ processes: '2', set }), [1, 2])
+    for (const { config } of plan) assert.equal(config.cluster.expectedNodes, 0)
+  }
+})
+
 test('a surplus process runs until it has left, and never joins', onLinux, async (t) => {
   const data = mkdtempSync(join(tmpdir(), 'anneal-plan-'))
   t.after(() => rmSync(data, { recursive: true }))

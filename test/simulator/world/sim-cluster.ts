@@ -7,6 +7,7 @@ import type { Log } from '../../../core/ports.ts'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import type { Config } from '../../../server/config/schema.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { withSecretsAsVariables } from '../../support/secret-settings.ts'
 import { silentLog } from '../../support/silent-log.ts'
 import type { TargetFiles } from './memory-target.ts'
 import { SeededRandom } from './seeded-random.ts'
@@ -210,7 +211,7 @@ function simConfig(
   const names = new Set(settings.map(settingOf))
   const usual = [
     `cluster.expectedNodes=${options.expectedNodes ?? (options.hosts ? 0 : options.nodes)}`,
-    'cluster.secret=simulated',
+    'cluster.secret=the simulated secret',
     'http.auth.open=true',
     // The default depends on the machine.
     'storage.memory=1GiB',
@@ -225,6 +226,7 @@ function simConfig(
   const id = `n${index + 1}`
   const [peer, http] = [9801, 8801].map((port) => addressOf(cluster, index, port))
   const hasSeeds = settings.some((text) => settingOf(text) === 'seeds')
-  const flags = { id, peer, http, ...(hasSeeds ? {} : { seeds }), set }
-  return loadConfig({ flags, env: {}, readFile: () => '' })
+  const { set: plain, env } = withSecretsAsVariables(set)
+  const flags = { id, peer, http, ...(hasSeeds ? {} : { seeds }), set: plain }
+  return loadConfig({ flags, env, readFile: () => '' })
 }

@@ -23,7 +23,7 @@ let node: ServerProcess
 let operations: (Operation & { readonly call: string })[]
 
 before(async () => {
-  const set = ['replication.n=1', 'http.auth.metrics=true']
+  const set = ['replication.n=1']
   cluster = await ClusterProcess.start({ nodes: 1, needsTokens: true, set })
   node = cluster.node(1)
   type Document = { paths: Record<string, Record<string, Operation>> }
@@ -263,6 +263,29 @@ test('refusals and actions are logged with name, address and request id, and wit
   assert.ok(!log.includes(token.slice(17)) && !log.includes(rootToken))
   const revocation = node.log.find((line) => line['requestId'] === 'r6')
   assert.deepEqual(revocation?.['subject'], { name: 'audited' })
+})
+
+test('the line of a refusal names the route and the bucket, but never a key', async () => {
+  const token = await createToken(node, 'former', { role: 'write' })
+  await ask(node, rootToken, 'DELETE /admin/tokens/former')
+  for (const [index, [given, shown]] of [
+    ['/kv/sessions/session-id', '/kv/sessions/:key'],
+    ['/~/kv/sessions/session-id', '/kv/sessions/:key'],
+    ['/%6bv/sessions/session-id', '/kv/sessions/:key'],
+    ['/kv/sessions?prefix=session-id', '/kv/sessions'],
+    ['/admin/keys/sessions/session-id', '/admin/keys/sessions/:key'],
+    ['/kv/sessions/user/session-id', null],
+    ['/kv/sessions/session-id%ff', null],
+    ['/sessions/session-id', null]
+  ].entries()) {
+    await send(node.url, 'GET', String(given), {
+      headers: { ...bearer(token), 'Request-Id': `k${index}` }
+    })
+    const find = () => node.log.find((line) => line['requestId'] === `k${index}`)
+    await node.until(`logged ${given}`, () => find() !== undefined)
+    assert.equal(find()?.['path'], shown, String(given))
+  }
+  assert.ok(!JSON.stringify(node.log).includes('session-id'))
 })
 
 test('the root token can be replaced, and a broken file leaves the old one in force', async () => {
