@@ -18,7 +18,6 @@ x-node: &node
     ANNEAL_TLS__KEY: /credentials/node.key
     ANNEAL_TLS__CA: /credentials/ca.crt
     ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE: /credentials/root-token
-    ANNEAL_HTTP__AUTH__METRICS: 'true'
     ANNEAL_HTTP__AUTH__OPEN: 'false'
   healthcheck:
     test:

@@ -154,6 +154,7 @@ services:
       - n6:/var/lib/anneal
       - backups:/backups
 
+  # Prometheus and Grafana have no login, so PUBLISH_ADDRESS does not apply to them.
   prometheus:
     image: prom/prometheus:v3.5.0
     profiles:
@@ -171,7 +172,7 @@ services:
     mem_limit: 1g
     logging: *logging
     ports:
-      - '${PUBLISH_ADDRESS:-127.0.0.1}:9090:9090'
+      - '${MONITORING_ADDRESS:-127.0.0.1}:9090:9090'
     volumes:
       - ./deploy/prometheus:/etc/prometheus:ro
       - prometheus:/prometheus
@@ -198,7 +199,7 @@ services:
     mem_limit: 512m
     logging: *logging
     ports:
-      - '${PUBLISH_ADDRESS:-127.0.0.1}:3000:3000'
+      - '${MONITORING_ADDRESS:-127.0.0.1}:3000:3000'
     volumes:
       - ./deploy/grafana:/etc/grafana/anneal:ro
       - grafana:/var/lib/grafana

@@ -90,6 +90,17 @@ _wait() {
   echo "$1 $failure. Stop no other node until \`wait_for $1\` succeeds." >&2
   return 1
 }
+# Waits until a node answers, which it also does before it belongs to a cluster.
+_wait_for_answer() {
+  local limit=${WAIT_SECONDS:-600} began=$SECONDS report
+  until report=$(anneal status --node $(address $1):8801 2>&1) || [ $? = 3 ]; do
+    if _has_exited $1 || (( SECONDS - began >= limit )); then
+      { echo "The log of $1 ends with:"; _end_of_log $1; printf '\n%s\n\n' "$report"; echo "$1 does not answer."; } >&2
+      return 1
+    fi
+    sleep 1
+  done
+}
 _restart() { _stop $1 && _start $1 && _wait $1; }
 _wipe() { _stop $1 && on $1 "find ${DATA_DIR:?}/ -mindepth 1 -delete"; }
 _install() {
@@ -108,7 +119,7 @@ _each() {
     $step $id || return
   done
 }
-install_node() { _each _install "$@"; }
+install_node() { _each _install "$@" && _each _wait_for_answer "$@"; }
 start() { _each _start "$@"; }
 stop() { _each _stop "$@"; }
 # A single node restarts at once, because that may be what mends the cluster.

@@ -100,12 +100,22 @@ for (const shell of ['bash', 'zsh']) {
         assert.match(stderr, /last words.*degraded.*not ready after 0 s/s)
       })
 
+      test('install_node waits until the node answers, and fails if it has exited', (t) => {
+        const answered = run(t, shell, way, 'install_node n1', ['silent', 'degraded', 'silent'])
+        assert.deepEqual([answered.status, answered.steps], [0, 'stop n1, asked, asked'])
+        const { status, stderr } = run(t, shell, way, 'install_node n2', ['silent'])
+        assert.equal(status, 1)
+        assert.match(stderr, /last words.*n2 does not answer/s)
+      })
+
       for (const [name, commands] of Object.entries(rollouts)) {
+        // `install_node` asks once by itself.
+        const asks = commands.includes('install_node') ? 'asked, asked' : 'asked'
         test(`${name} stops a node only when the cluster can lose it`, (t) => {
           const answers = ['fragile', 'recovering', 'fragile', 'fragile', 'recovering'] as const
           const { status, steps } = run(t, shell, way, commands, answers)
           assert.equal(status, 0)
-          assert.match(steps, /^asked, asked, stop n1, (asked, ){3,}stop n2, asked$/)
+          assert.match(steps, RegExp(`^asked, asked, stop n1, (asked, ){3,}stop n2, ${asks}$`))
         })
 
         test(`${name} fails at the first node that does not recover`, (t) => {
@@ -113,7 +123,7 @@ for (const shell of ['bash', 'zsh']) {
             'recovering',
             'fragile'
           ])
-          assert.deepEqual([status, steps], [1, 'asked, stop n1, asked'])
+          assert.deepEqual([status, steps], [1, `asked, stop n1, ${asks}`])
         })
       }
     })

@@ -163,7 +163,8 @@ export class ComposeCluster {
       COMPOSE_PROFILES: this.profiles.join(),
       ANNEAL_IMAGE: image,
       ...(this.secretFile === null ? {} : { CLUSTER_SECRET_FILE: this.secretFile }),
-      PUBLISH_ADDRESS: publishAddress
+      PUBLISH_ADDRESS: publishAddress,
+      MONITORING_ADDRESS: publishAddress
     }
   }
 }

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { rebalance } from '../../ring/claim/rebalance.ts'
@@ -33,7 +33,12 @@ function configOf(name: string, shell: Readonly<Record<string, string>> = {}): C
     )
   )
   const { NODE_ENV, ...fromImage } = imageEnvironment
-  return loadConfig({ flags: {}, env: { ...fromImage, ...own }, readFile: () => 'secret' })
+  return loadConfig({
+    flags: {},
+    env: { ...fromImage, ...own },
+    readFile: () =>
+      readFileSync(join(import.meta.dirname, '../../deploy/secrets/published-secret'), 'utf8')
+  })
 }
 
 const configs = nodeNames.map((name) => configOf(name))
@@ -125,8 +130,12 @@ test('HTTP and Redis are published on consecutive loopback ports', () => {
     ])
     assert.equal(config.redis.advertise, `127.0.0.1:${6381 + index}`)
   }
+})
+
+test('publishing the nodes does not publish the monitoring, which has no login', () => {
+  const own = '$' + '{MONITORING_ADDRESS:-127.0.0.1}'
   for (const name of otherNames) {
-    for (const port of services.at(name, 'ports').texts) assert.ok(port.startsWith(publish), port)
+    for (const port of services.at(name, 'ports').texts) assert.ok(port.startsWith(own), port)
   }
 })
 

@@ -20,7 +20,7 @@ export const notRun: readonly NotRun[] = [
   { page: 'README.md', command: 'docker', why: container },
   { page: 'README.md', command: 'HINTS=', why: container },
   { page: 'README.md', command: 'sleep 15', why: container },
-  { page: 'README.md', command: "curl -s -X PUT --data 'hello'", why: container },
+  { page: 'README.md', command: "curl -s -X PUT --data-binary 'hello'", why: container },
   { page: 'docs/tutorial/first-cluster.md', command: 'npm ci', why: started },
   { page: 'docs/tutorial/first-cluster.md', command: 'npm start', why: started },
   { page: 'docs/how-to/benchmark.md', command: 'npm start', why: started },
@@ -41,6 +41,8 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'helm', why: kubernetes },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'kubectl', why: kubernetes },
+  { page: 'docs/how-to/run-on-kubernetes.md', command: '(set -C', why: kubernetes },
+  { page: 'docs/how-to/run-on-kubernetes.md', command: 'token=', why: kubernetes },
   { page: regions, command: 'docker', why: container },
   { page: 'docs/how-to/monitor.md', command: 'prometheus', why: 'runs until it is stopped' },
   { page: 'docs/how-to/run-with-compose.md', command: 'HINTS=', why: container },
@@ -48,7 +50,6 @@ export const notRun: readonly NotRun[] = [
   { page: regions, command: 'anneal node remove', why: 'the region has been retired already' },
   { page: 'docs/how-to/run-with-compose.md', command: 'export COMPOSE_PROFILES', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'chmod', why: container },
-  { page: 'docs/how-to/run-with-compose.md', command: 'for id in', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'curl', why: container }
 ]

@@ -59,11 +59,15 @@ function stepsToAdd(node: number, count: number): string {
 const lose = (ids: string) => `for id in ${ids}; do lose $id; done`
 const readsCart = (id: string) =>
   `ANNEAL_TOKEN_FILE=shop-token anneal get cart alice --node $(address ${id}):8801 | grep milk`
+/** Nodes that have all lost their data must not bootstrap a cluster, although they reach each other. */
+const waitsForInit =
+  "sleep 5; { anneal get cart alice 2>&1 || true; } | grep 'belongs to no cluster'"
 const serves = { after: readsCart('n2') }
 
 export const scenes: readonly Scene[] = [
   { page: secure, command: 'anneal cert create --dir new-certs --client', ...serves },
   { page: secure, command: "sed -i '/^  previousSecret", ...serves },
+  { page: secure, command: '(for id in $(nodes); do on $id "find', ...serves },
   { page: grow, command: 'anneal node join', after: readsCart('n4') },
   { page: grow, command: 'anneal node replace', before: stepsToAdd(5, 2), after: readsCart('n5') },
   {
@@ -81,11 +85,11 @@ export const scenes: readonly Scene[] = [
   { page: operate, command: 'stop n2 && anneal_on', after: 'wait_for n2' },
   {
     page: operate,
-    command: 'stop $(nodes) && for',
-    before: `${lose('$(nodes)')}\ninstall_node $(nodes)\nwait_for n1`
+    command: '(for id in $(nodes); do on $id "tar -tf',
+    before: `${lose('$(nodes)')}\ninstall_node $(nodes)\n${waitsForInit}`
   },
   { page: operate, command: 'start $(nodes)', ...serves },
-  { page: operate, command: 'stop $(nodes)\n', ...serves },
+  { page: operate, command: 'stop $(nodes) &&\n', ...serves },
   { page: regions, command: 'anneal node leave', after: readsCart('us1') }
 ]
 
