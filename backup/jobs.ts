@@ -4,12 +4,13 @@ import type { Log } from '../core/ports.ts'
 import type { BackupChoices } from './create/backup-run.ts'
 import type { ClusterSource } from './create/cluster-source.ts'
 import { createBackup } from './create/create-backup.ts'
+import { checkNewBackupKey } from './create/new-backup-key.ts'
 import { checkKeepRule } from './create/retention-rule.ts'
 import { readCatalog } from './format/catalog.ts'
 import { mayBeBackupKey } from './format/encryption.ts'
 import { type Action, Job } from './job.ts'
 import type { BackupJobContext, Courtesy } from './job-context.ts'
-import { checkHasKey, checkNotVanished } from './known-targets.ts'
+import { checkHasKey, checkMayBePlain, checkNotVanished } from './known-targets.ts'
 import type { ArchiveAccess } from './open-archive.ts'
 import { type ArchiveDefaults, openJobArchive } from './open-job-archive.ts'
 import { opensBackup } from './read/backup-reader.ts'
@@ -46,7 +47,10 @@ export interface ReadBackupRequest extends JobRequest {
   readonly unencrypted?: boolean
 }
 
-export interface CreateBackupRequest extends JobRequest, BackupChoices {}
+export interface CreateBackupRequest extends JobRequest, BackupChoices {
+  /** Writes a plain backup, although the node or the cluster has a key. */
+  readonly unencrypted?: boolean
+}
 
 export interface RestoreBackupRequest extends ReadBackupRequest, Omit<RestoreRequest, 'onlyKey'> {
   /** The key of the encryption. Together with `bucket`, `key` names the one key to restore, unless it decrypts the backup. */
@@ -106,13 +110,23 @@ export class Jobs {
   /** Starts a backup. Errors: `bad_parameter`, `overloaded`, `not_ready`. */
   create(request: CreateBackupRequest): Job {
     if (request.keep !== undefined) checkKeepRule(request.keep)
-    const { source, knownTargets, dataDirectory, log } = this.#options
+    const { source, knownTargets, dataDirectory, settings } = this.#options
+    if (request.unencrypted && request.key !== undefined)
+      throw new AnnealError('bad_parameter', 'give either a key or unencrypted, but not both')
+    const key = request.unencrypted ? null : (request.key ?? settings.key)
     return this.#start('create', request, async (context) => {
       const { job, archive } = context
+      // These refusals fail the job, so that the status shows why a scheduled backup is missing.
+      if (key !== null) checkNewBackupKey(key)
+      else if (!request.unencrypted) {
+        // This node may have been down while another one got its key.
+        await source.catchUp()
+        checkMayBePlain(archive, knownTargets)
+      }
       if (await archive.target.isInside?.(dataDirectory)) {
-        const warning = `${job.target} is inside the node's data directory, so these backups would be lost with the data; choose a target on another disk or volume`
-        job.note(`warning: ${warning}`)
-        log.warn({ job: job.id }, warning)
+        throw backupFailed(
+          `${job.target} is inside the node's data directory, so its backups would be lost with the data; choose a target on another disk or volume`
+        )
       }
       return createBackup(context, { source, knownTargets }, request)
     })
@@ -236,7 +250,7 @@ export class Jobs {
     const stopping = new AbortController()
     const archive = openJobArchive(this.#options, action, request, stopping.signal)
     const job = new Job(action, archive, stopping, request.maxBytesPerSecond)
-    if (!archive.envelope.isEncrypted && settings.key !== null) {
+    if (action !== 'create' && !archive.envelope.isEncrypted && settings.key !== null) {
       job.note(
         'this target is read without the key, so its backups are not protected against forgery'
       )

@@ -11,6 +11,11 @@ export interface KnownTarget {
 export interface KnownTargets {
   get(target: string): KnownTarget | null
   set(target: string, latest: KnownTarget): void
+  /**
+   * Whether a backup to this target must have a key: a node has had one, or a backup was encrypted. That does not hold for
+   * a target that has got a plain backup since the first node had a key, because the operator has then chosen that.
+   */
+  expectsKey(target: string): boolean
 }
 
 /**
@@ -23,6 +28,18 @@ export function checkNotVanished(target: string, known: KnownTarget | null, back
   if (known === null || backups > 0) return
   throw backupFailed(
     `${target} has vanished: this cluster wrote backup ${known.backup} there, and this node finds none of its backups. Mount the share, or ask the node that has the directory. If the backups are permanently lost, run \`anneal backup create --start-afresh\``
+  )
+}
+
+/**
+ * Refuses a plain backup of a cluster that encrypts. The node with the key may be down, or the command may have lost its key.
+ *
+ * Errors: `backup_failed`.
+ */
+export function checkMayBePlain({ target }: Archive, targets: KnownTargets): void {
+  if (!targets.expectsKey(target.name)) return
+  throw backupFailed(
+    'this cluster encrypts its backups, and this node has no backup.key, so no backup was made. Give the key with --key-file, or ask a node that has it. For a backup that anyone can read, run `anneal backup create --unencrypted`'
   )
 }
 

@@ -35,6 +35,6 @@ export function openJobArchive(
   // Only the operator or the cluster's own record may waive the key. An attacker can forge the files in the target.
   const isKnownPlain =
     request.key === undefined && knownTargets.get(plain.target.name)?.isEncrypted === false
-  const needsNoKey = action !== 'create' && (request.unencrypted || isKnownPlain)
+  const needsNoKey = request.unencrypted || (action !== 'create' && isKnownPlain)
   return needsNoKey ? plain : { ...plain, envelope: new Envelope(key) }
 }

@@ -120,5 +120,5 @@ export function describeTorn(summary: Summary, wanted?: string): string | null {
   const cause = tornBuckets
     ? 'Such writes may have run during the backup'
     : 'Its release did not record whether any ran during the backup'
-  return `backup ${id} may hold only a part of an atomic write (a transaction) in ${torn.length === 1 ? 'bucket' : 'the buckets'} ${names.join(', ')}${more}. ${cause}. For a backup in which each is whole, pause the writers of those keys while \`anneal backup create\` runs`
+  return `backup ${id} may hold only a part of an atomic write (a transaction) in ${torn.length === 1 ? 'bucket' : 'the buckets'} ${names.join(', ')}${more}. ${cause}. A restore of ${torn.length === 1 ? 'that bucket' : 'those buckets'} needs --allow-torn. For a backup in which each is whole, pause the writers of those keys while \`anneal backup create\` runs`
 }

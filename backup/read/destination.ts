@@ -31,7 +31,9 @@ export interface Destination {
   prepareChange(bucket: string, change: Partial<SavedProperties>): () => Promise<unknown>
   /** Expires the cursors of one bucket or of all, and makes later revisions exceed those of the backup's highest ballot. */
   beginEra(ballot: number, bucket: string | undefined): Promise<void>
-  /** Makes the checks of `set` for a bucket with these properties, and writes nothing. Returns whether the key has a value. */
+  /** Checks a key against the limits of this cluster. Errors: `bad_key`, `bad_parameter`, `value_too_large`, `too_many_siblings`. */
+  checkLimits(key: BackedUpKey, type: BucketType): void
+  /** Makes the reads of `set` for a bucket with these properties, and writes nothing. Returns whether the key has a value. */
   rehearse(key: BackedUpKey, properties: SavedProperties): Promise<boolean>
   /** Returns the time that a client's write of these values would get. */
   timeoutMsOf(key: BackedUpKey): number

@@ -22,10 +22,12 @@ const requestSchema = Type.Object({
   ifAbsent: flag,
   /** Makes the checks and the reads of a restore, and writes nothing. */
   dryRun: flag,
-  /** Restores the intact part of a damaged backup. */
+  /** Skips what is damaged or exceeds the limits, and restores the rest. */
   skipDamaged: flag,
   /** Restores a backup that may lack acknowledged writes. */
   allowIncomplete: flag,
+  /** Restores buckets in which the backup may hold only a part of an atomic write. */
+  allowTorn: flag,
   /** Gives the saved properties also to buckets that are in use. */
   properties: flag,
   /** Does not skip what an interrupted restore has finished. */

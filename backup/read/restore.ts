@@ -51,7 +51,7 @@ const pinRenewalMs = pinMs / 7
 
 /**
  * Writes the values of a backup as new versions. It deletes nothing, and can be repeated. A first pass reads what it will
- * restore, and every bucket is planned, so that damage and unfit buckets are found before anything is written. Errors: `backup_failed`.
+ * restore, and every bucket is planned, so that damage, keys beyond the limits and unfit buckets are found before anything is written. Errors: `backup_failed`.
  */
 export async function restoreBackup(
   context: BackupJobContext,
@@ -115,7 +115,7 @@ class Restore {
   async run(): Promise<void> {
     const { archive, job } = this.#context
     const destination = this.#destination
-    const { dryRun, bucket, into, onlyKey } = this.#request
+    const { dryRun, bucket, into } = this.#request
     job.enter('checking')
     const pins = await readPins(archive.target, destination.nowMs())
     const unfinished = unfinishedIn(pins, destination.clusterId())
@@ -125,8 +125,7 @@ class Restore {
       if (pin.isExpired || (unfinished.includes(pin) && pin.backup === manifest.id))
         this.#pins.push(pin.name)
     await this.#checkComplete(manifest)
-    const tornNote = onlyKey === undefined ? describeTorn(manifest, bucket) : null
-    if (tornNote !== null) job.note(tornNote)
+    this.#checkWhole(manifest)
     await this.#source.catchUp()
     const order = this.#orderOf(manifest)
     this.#unfinished = this.#members.progress()?.unfinished ?? []
@@ -229,6 +228,15 @@ class Restore {
     throw backupFailed(
       `${describeIncomplete(manifest)}; nothing was restored. Accept it with --allow-incomplete${instead}`
     )
+  }
+
+  /** Refuses a backup that may hold a part of a transaction in the requested buckets, unless the request accepts that. */
+  #checkWhole(manifest: BackupManifest): void {
+    const { bucket, onlyKey, allowTorn } = this.#request
+    const torn = onlyKey === undefined ? describeTorn(manifest, bucket) : null
+    if (torn === null) return
+    if (!allowTorn) throw backupFailed(`nothing was restored, because ${torn}`)
+    this.#context.job.note(torn)
   }
 
   #orderOf(manifest: BackupManifest): RestoreOrder {
@@ -364,6 +372,11 @@ class Restore {
       passes.damage.add(describeMismatch(manifest))
     if (!hasReadAll) job.counts.rows = manifest.rows
     if (!skipDamaged) this.#checkIntact(manifest, passes)
+    if (job.counts.failed > 0) {
+      throw backupFailed(
+        `this cluster would refuse ${amount(job.counts.failed, 'key')}; nothing was restored. Raise its limits, or restore the rest with --skip-damaged`
+      )
+    }
     const saved = savedPropertiesOf(manifest)
     if (bucket !== undefined && !isResumed && passes.damage.size === 0) {
       // The message does not quote the key, which may be a wrong key of the encryption.
@@ -377,6 +390,12 @@ class Restore {
       }
       if (!found.hasBucket && !saved.has(bucket))
         throw backupFailed(`backup ${manifest.id} has no bucket ${JSON.stringify(bucket)}`)
+    }
+    const hasNoMatch = job.counts.keys + job.counts.expired === 0
+    if (prefix && hasNoMatch && !isResumed && passes.damage.size === 0) {
+      throw backupFailed(
+        `no key in backup ${manifest.id} has that prefix; if they were deleted, choose an earlier --backup`
+      )
     }
     if (job.counts.expired > 0 || (!isResumed && passes.damage.size === 0))
       this.#noteExpiredOrNoKeys()

@@ -13,7 +13,7 @@ import type {
 import { partitionOf } from '../../ring/ring-position.ts'
 import { joinForRestore } from '../../storage/documents/document-versions.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
-import { nameBytesOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
+import { type BucketType, nameBytesOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { expiryOf, isState, sharedExpiries } from '../../storage/versions/lifetime.ts'
 import { isLive, type Versions } from '../../storage/versions/version.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
@@ -216,6 +216,7 @@ class SliceRun {
     const reader = new BackupReader(this.#context, manifest)
     const read = { leaves: this.#leavesIn(manifest), from, packs: only, wants: this.#filter() }
     const [buckets, packs] = [new Set<string>(), new Set<number>()]
+    const savedTypes = new Map(manifest.buckets.map((one) => [one.name, one.properties.type]))
     let [next, ballot, done] = [rangeEnd, 0, 0]
     try {
       for await (const batch of reader.readRange(read, cache)) {
@@ -227,6 +228,8 @@ class SliceRun {
           for (const { versions } of batch.keys)
             ballot = Math.max(ballot, versions[0]?.acceptance?.ballot ?? 0)
           if (keys.length > 0) packs.add(batch.pack)
+          // With `skipDamaged`, the second pass skips these keys and counts them.
+          if (!this.#order.request.skipDamaged) this.#checkLimits(keys, savedTypes)
         } else await window.add(keys)
         done += keys.length
         if (clock.monotonic() < endMs) continue
@@ -295,10 +298,27 @@ class SliceRun {
       if (wasWritten) job.counts.restored++
       else job.counts.skipped++
     } catch (thrown) {
-      if (!(thrown instanceof AnnealError && keyCodes.includes(thrown.code))) throw thrown
-      job.counts.failed++
-      job.problem(`${JSON.stringify(key.bucket)} ${JSON.stringify(key.key)}: ${thrown.message}`)
+      this.#countRefusal(key, thrown)
     }
+  }
+
+  #checkLimits(keys: readonly BackedUpKey[], savedTypes: ReadonlyMap<string, BucketType>): void {
+    for (const key of keys) {
+      const type = savedTypes.get(this.#order.request.bucket ?? key.bucket)
+      try {
+        this.#destination.checkLimits(this.#revive(key), type ?? defaultSavedProperties.type)
+      } catch (thrown) {
+        this.#countRefusal(key, thrown)
+      }
+    }
+  }
+
+  /** Counts a key that exceeds a limit. Rethrows any other error. */
+  #countRefusal({ bucket, key }: BackedUpKey, thrown: unknown): void {
+    const { job } = this.#context
+    if (!(thrown instanceof AnnealError && keyCodes.includes(thrown.code))) throw thrown
+    job.counts.failed++
+    job.problem(`${JSON.stringify(bucket)} ${JSON.stringify(key)}: ${thrown.message}`)
   }
 
   /**
@@ -315,6 +335,7 @@ class SliceRun {
       throw bucketDroppedMeanwhile(key.bucket)
     const revived = this.#revive(key)
     if (dryRun) {
+      this.#destination.checkLimits(revived, properties.type)
       const hasValue = await this.#destination.rehearse(revived, properties)
       return !hasValue || !ifAbsent
     }

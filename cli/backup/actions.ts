@@ -31,10 +31,20 @@ interface BackupFlags {
   readonly yes?: boolean
 }
 
+const storeVariables = [
+  'AWS_ENDPOINT_URL',
+  'AWS_ENDPOINT_URL_S3',
+  'AWS_PROFILE',
+  'AWS_ACCESS_KEY_ID',
+  'AWS_SECRET_ACCESS_KEY'
+]
+
 export async function runBackupCreate(
   call: Invocation<BackupFlags>,
   target?: string
 ): Promise<void> {
+  if (call.options.unencrypted && call.options.keyFile !== undefined)
+    throw usageExit('--unencrypted and --key-file cannot be used together')
   await followBackupJob(call, await startJobOnNode(call, 'create', jobRequest(call, target)))
 }
 
@@ -161,20 +171,41 @@ function accessOf(
   { options, terminal }: Invocation<BackupFlags>,
   target: string | undefined
 ): BackupAccess {
-  // An empty target usually comes from an unset variable, and would mean the working directory.
-  if (target === '') throw usageExit('the target is empty')
-  // A user who has set the variable expects encryption. Ignoring it would write a plain backup.
-  const { keyFile = terminal.env['ANNEAL_BACKUP__KEY_FILE'], unencrypted } = options
-  const isUrl = target !== undefined && /^\w+:\//.test(target)
+  // A target such as `s3:backups` or `host:/backups` must not become a directory, so the node gets it unchanged and refuses it.
+  const isUrl = target !== undefined && /^[\w@.+-]+:/.test(target)
   const s3 = isUrl ? s3AccessHere(terminal.env) : {}
   const { accessKeyId, secretAccessKey } = s3
-
+  const hasKeys = accessKeyId && secretAccessKey
+  if (isUrl && !hasKeys && !options.local) checkNamesNoStore(terminal.env)
   return {
     target: target === undefined || isUrl ? target : resolve(target),
-    key: unencrypted || keyFile === undefined ? undefined : readKey(keyFile),
-    unencrypted,
-    s3: accessKeyId && secretAccessKey ? { ...s3, accessKeyId, secretAccessKey } : undefined
+    key: options.unencrypted ? undefined : keyOf(options, terminal.env),
+    unencrypted: options.unencrypted,
+    s3: hasKeys ? { ...s3, accessKeyId, secretAccessKey } : undefined
   }
+}
+
+/**
+ * Refuses variables that choose a store or an account, if the node cannot get them. Without both keys it would use its own
+ * store, and it never sends its own credentials to the endpoint of a request.
+ */
+function checkNamesNoStore(env: AwsVariables): void {
+  const given = storeVariables.filter((name) => env[name])
+  if (given.length === 0) return
+  throw usageExit(
+    `this shell has ${names(given)}, but the node would use its own S3 store, because it gets these settings only together with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Set both, or unset the others to use the store of the node. \`list\` and \`verify\` also take --local`
+  )
+}
+
+/** Returns the key that the flag or a variable gives. A user who has set a variable expects encryption. */
+function keyOf({ keyFile }: BackupFlags, env: AwsVariables): string | undefined {
+  const { ANNEAL_BACKUP__KEY: text, ANNEAL_BACKUP__KEY_FILE: path } = env
+  if (keyFile === undefined && text !== undefined && path !== undefined)
+    throw usageExit('ANNEAL_BACKUP__KEY and ANNEAL_BACKUP__KEY_FILE are both set: unset one')
+  const file = keyFile ?? path
+  const key = file === undefined ? text : readKey(file)
+  if (key === '') throw usageExit('the backup key is empty')
+  return key
 }
 
 function s3AccessHere(env: AwsVariables): S3Access {

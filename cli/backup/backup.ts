@@ -47,6 +47,7 @@ function createCommand(backup: CliCommand): CliCommand {
   })
     .option('--keep <rule>', 'delete older backups except these, such as 7d,4w', keepRule)
     .option('--full', 'send all rows again')
+    .option('--unencrypted', 'write a plain backup, although the cluster encrypts its backups')
     .option('--verify', 'read the new files back before older backups are deleted')
     .option(
       '--allow-incomplete',
@@ -83,7 +84,7 @@ function restoreCommand(backup: CliCommand): CliCommand {
   const command = addCommand(backup, 'restore', {
     summary: 'write the values of a backup into the cluster',
     details:
-      'The command first checks what it will read. Values replace what their keys hold now, so the command asks first if the buckets have keys. Other keys stay. A bucket that is in use keeps its properties. All members that can read the target share the work. One restore runs at a time. After a crash, it continues when you run the command again; after a cancel, it begins anew.',
+      'The command first checks what it will read for damage, and against the limits of the cluster. Values replace what their keys hold now, so the command asks first if the buckets have keys. Other keys stay. A bucket that is in use keeps its properties. All members that can read the target share the work. One restore runs at a time. After a crash, it continues when you run the command again; after a cancel, it begins anew.',
     examples: [
       'backup restore /var/backups/anneal --dry-run',
       'backup restore /var/backups/anneal --bucket carts --key alice',
@@ -97,8 +98,9 @@ function restoreCommand(backup: CliCommand): CliCommand {
     .option('--into <name>', 'write to this bucket instead; needs --bucket')
     .option('--if-absent', 'skip the keys that already have a value')
     .option('--dry-run', 'check and count, but write nothing')
-    .option('--skip-damaged', 'restore the intact part of a damaged backup')
+    .option('--skip-damaged', 'skip what is damaged or exceeds the limits, and restore the rest')
     .option('--allow-incomplete', 'restore a backup that may lack acknowledged writes')
+    .option('--allow-torn', 'restore a backup that may hold only a part of an atomic write')
     .option('--properties', 'also restore the properties of buckets that are in use')
     .option('--start-afresh', 'do not skip what an interrupted restore has finished')
     .option('-y, --yes', 'do not ask')
@@ -112,7 +114,7 @@ function addTarget(command: CliCommand): CliCommand {
     .argument('[target]', "a directory or s3://bucket/prefix (default: the node's backup.target)")
     .option(
       '--key-file <file>',
-      "the encryption key (default: ANNEAL_BACKUP__KEY_FILE, or the node's backup.key)"
+      "the encryption key (default: ANNEAL_BACKUP__KEY_FILE, ANNEAL_BACKUP__KEY, or the node's backup.key)"
     )
 }
 

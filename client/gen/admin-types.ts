@@ -1307,6 +1307,10 @@ export interface BackupRequests {
      */
     readonly keep?: string | undefined
     /**
+     * Write a plain backup, although the cluster encrypts its backups
+     */
+    readonly unencrypted?: boolean | undefined
+    /**
      * Use no pack of an earlier backup
      */
     readonly full?: boolean | undefined
@@ -1417,13 +1421,17 @@ export interface BackupRequests {
      */
     readonly dryRun?: boolean | undefined
     /**
-     * Restore the intact part of a damaged backup
+     * Skip what is damaged or exceeds the limits, and restore the rest
      */
     readonly skipDamaged?: boolean | undefined
     /**
      * Restore a backup that may lack acknowledged writes
      */
     readonly allowIncomplete?: boolean | undefined
+    /**
+     * Restore a backup that may hold only a part of an atomic write
+     */
+    readonly allowTorn?: boolean | undefined
     /**
      * Also restore the properties of buckets that are in use
      */

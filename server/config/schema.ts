@@ -297,7 +297,10 @@ export const configSchema = {
       true,
       'Read the new files of each scheduled backup back before it counts.'
     ),
-    key: optional(backupKey, 'The key that encrypts backups, unless the command gives another one.')
+    key: optional(
+      backupKey,
+      'The key that encrypts backups, unless the command gives another one. It is the key itself, and not its path. Once a node has one, no node writes a plain backup unasked.'
+    )
   },
   limits: {
     maxValueBytes: setting(bytes(1, valueBytesCeiling), mebi, 'The largest value.'),

@@ -11,6 +11,7 @@ import { Jobs } from '../../backup/jobs.ts'
 import type { KnownTargets } from '../../backup/known-targets.ts'
 import { LeafSource } from '../../backup/leaf-source.ts'
 import type { NodeBackup } from '../../backup/node-backup.ts'
+import type { BackedUpKey } from '../../backup/read/backup-reader.ts'
 import type { Destination } from '../../backup/read/destination.ts'
 import type { RestoreMembers } from '../../backup/read/shared-passes.ts'
 import { SliceWorker, type SliceWorkerOptions } from '../../backup/read/slice-worker.ts'
@@ -30,7 +31,7 @@ import { allPartitions } from '../../ring/ring.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import { partitionRange, valuesOfRange } from '../../storage/rows/keys.ts'
-import { modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
+import { type BucketType, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { checkBucketLimits } from '../cluster/buckets/bucket-limits.ts'
@@ -94,6 +95,8 @@ type KnownToManifest<Properties> = {
     : 'add this property to propertiesSchema in backup/format/manifest.ts'
 }
 
+/** The known target with this name has no backups. It says that a node has had `backup.key`. */
+const anyTarget = ''
 const readTimeoutMs = 60_000
 const exchangeTimeoutMs = 5000
 
@@ -146,6 +149,13 @@ export function openNodeBackup(needs: BackupNeeds): NodeBackup {
     }
   })
   const schedule = openSchedule(needs, jobs)
+  // The other nodes must know of the key before its first backup, because this node may be down then.
+  if (parts.settings.key !== null) {
+    void needs.lifecycle.started.promise.then(() => {
+      if (parts.knownTargets.get(anyTarget) === null)
+        parts.knownTargets.set(anyTarget, { backup: '', isEncrypted: true })
+    })
+  }
   return {
     leaves,
     slices,
@@ -286,11 +296,18 @@ function openSchedule({ ports, network, requests, lifecycle }: BackupNeeds, jobs
  */
 function knownTargetsOf(history: History, clock: Clock): KnownTargets {
   const idOf = (target: string) => createHash('sha256').update(target).digest('hex')
+  const entryOf = (target: string) => findById(history.entries, idOf(target))
   return {
     get(target) {
-      const id = idOf(target)
-      const entry = findById(history.entries, id)
+      const entry = entryOf(target)
       return entry ? { backup: entry.detail, isEncrypted: entry.subject !== 'plain' } : null
+    },
+    expectsKey(target) {
+      const own = entryOf(target)
+      if (own?.subject === 'plain') return own.startedMs < (entryOf(anyTarget)?.startedMs ?? 0)
+      return history.entries.some(
+        ({ kind, subject }) => kind === 'backupTarget' && subject !== 'plain'
+      )
     },
     set(target, { backup, isEncrypted }) {
       history.record({
@@ -444,10 +461,8 @@ function destinationOf(needs: BackupNeeds): Destination {
     hasKeys: (bucket) => hasKeys(needs.requests, bucket),
     prepareChange: (bucket, saved) => prepareChange(needs, bucket, saved),
     beginEra: (ballot, bucket) => eras.begin(ballot, bucket),
-    async rehearse({ bucket, key, versions }, { type, w }) {
-      const mode = modeOf({ bucket: storedBucket(bucket, { number: 0, type }) })
-      data.checkKeyName(key, type)
-      checkSiblings(survivorsOf(siblingsOf(versions), mode, clock.now()), config.limits)
+    checkLimits: (key, type) => checkLimits(needs, key, type),
+    async rehearse({ bucket, key }, { type, w }) {
       // A restore changes the type only of a bucket without keys, so the key cannot be present.
       if (type !== cluster.propertiesOf(bucket).type) return false
       // A read from as many replicas as the write needs fails where the write would.
@@ -478,6 +493,17 @@ function destinationOf(needs: BackupNeeds): Destination {
       return outcome === 'written'
     }
   }
+}
+
+function checkLimits(
+  { ports, network, requests: { data } }: BackupNeeds,
+  { bucket, key, versions }: BackedUpKey,
+  type: BucketType
+): void {
+  data.checkName('bucket', bucket)
+  data.checkKeyName(key, type)
+  const mode = modeOf({ bucket: storedBucket(bucket, { number: 0, type }) })
+  checkSiblings(survivorsOf(siblingsOf(versions), mode, network.clock.now()), ports.config.limits)
 }
 
 function hasKeys({ data, listings }: Requests, bucket: string): Promise<boolean> {

@@ -45,6 +45,7 @@ export const listBody = optionalFields({ ...access, unencrypted })
 export const createBody = optionalFields({
   ...job,
   keep: text(`The backups to keep: ${keepWords}. Default: all`),
+  unencrypted: yesOrNo('Write a plain backup, although the cluster encrypts its backups'),
   full: yesOrNo('Use no pack of an earlier backup'),
   verify: yesOrNo('Read the new files back before the backup counts and older ones are deleted'),
   allowIncomplete: yesOrNo(
@@ -72,8 +73,9 @@ export const restoreBody = optionalFields({
   into: text('Write to this bucket instead. Needs bucket'),
   ifAbsent: yesOrNo('Skip the keys that already have a value'),
   dryRun: yesOrNo('Check and count, but write nothing'),
-  skipDamaged: yesOrNo('Restore the intact part of a damaged backup'),
+  skipDamaged: yesOrNo('Skip what is damaged or exceeds the limits, and restore the rest'),
   allowIncomplete: yesOrNo('Restore a backup that may lack acknowledged writes'),
+  allowTorn: yesOrNo('Restore a backup that may hold only a part of an atomic write'),
   properties: yesOrNo('Also restore the properties of buckets that are in use'),
   startAfresh: yesOrNo('Do not skip what an interrupted restore has finished'),
   reviveSeconds: Type.Integer({

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { describeTorn } from '../../../backup/format/catalog.ts'
+import type { RestoreBackupRequest } from '../../../backup/jobs.ts'
 import { openArchive } from '../../../backup/open-archive.ts'
 import { findBackups, openBackup } from '../../../backup/read/backup-reader.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
@@ -59,8 +60,18 @@ test('a backup names the buckets that had atomic writes meanwhile, and no others
   const manifest = await openBackup(archive, (await findBackups(archive)).at(-1) ?? '')
   assert.match(describeTorn(manifest, 'bank') ?? '', /"bank".*pause the writers/)
   assert.equal(describeTorn(manifest, 'locks'), null)
-  const restore = cluster.node('n1').backup.jobs.restore({ target, dryRun: true, bucket: 'bank' })
-  assert.match((await finish(cluster, restore)).notes.join(), /atomic write .* "bank"/)
+  const restore = (request: RestoreBackupRequest) =>
+    finish(cluster, cluster.node('n1').backup.jobs.restore({ target, ...request }))
+  for (const request of [{}, { bucket: 'bank' }, { bucket: 'bank', dryRun: true }]) {
+    const { state, restored, reason } = await restore(request)
+    assert.deepEqual([state, restored], ['failed', 0])
+    assert.match(reason ?? '', /nothing was restored.* "bank".* --allow-torn/)
+  }
+  for (const request of [{ bucket: 'locks' }, { bucket: 'bank', key: 'a' }])
+    assert.equal((await restore(request)).state, 'done')
+  const accepted = await restore({ bucket: 'bank', allowTorn: true })
+  assert.deepEqual([accepted.state, accepted.restored], ['done', 2])
+  assert.match(accepted.notes.join(), /atomic write .* "bank"/)
   const { tornBuckets: _, ...ofLastRelease } = manifest
   assert.match(describeTorn(ofLastRelease, 'locks') ?? '', /did not record/)
 })

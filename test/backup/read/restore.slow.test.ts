@@ -123,7 +123,7 @@ test('`key` names the one key to restore, unless it decrypts the backup', async 
   for (const key of ['a', 'ab', long]) await put(cluster, `c/${key}`, key)
   await create(cluster, { target: encrypted, key: secret })
   const plain = temporaryTarget(t)
-  await create(cluster, { target: plain })
+  await create(cluster, { target: plain, unencrypted: true })
   const outcomeOf = async (request: RestoreBackupRequest) => {
     const { restored, reason } = await finish(
       cluster,
@@ -159,12 +159,15 @@ test('a value that has expired since the backup stays away', async () => {
   assert.deepEqual(await textsOf(cluster, 'timed/own'), [])
 })
 
-test('keys beyond the limits of the cluster are named, and the others restored', async () => {
+test('keys beyond the limits of the cluster are named before a key is written, and the others restored on request', async () => {
   const cluster = await empty(['limits.maxValueBytes=1024'])
   for (const dryRun of [true, false]) {
-    const { state, restored, problems } = await finish(cluster, restore(cluster, { dryRun }))
-    assert.deepEqual({ state, restored }, { state: 'failed', restored: 65 })
-    assert.match(problems.join(), /^"b" "large": the value has 100000 bytes/)
+    for (const skipDamaged of [false, true]) {
+      const job = restore(cluster, { dryRun, skipDamaged })
+      const { state, restored, failed, problems } = await finish(cluster, job)
+      assert.deepEqual([state, restored, failed], ['failed', skipDamaged ? 65 : 0, 1])
+      assert.match(problems.join(), /^"b" "large": the value has 100000 bytes/)
+    }
   }
 })
 

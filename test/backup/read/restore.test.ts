@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
-import { mkdir, symlink } from 'node:fs/promises'
+import { mkdir, readdir, symlink } from 'node:fs/promises'
 import { test } from 'node:test'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import { Watcher } from '../../simulator/workload/watcher.ts'
 import { memoryTarget } from '../../simulator/world/memory-target.ts'
-import { create, succeed, temporaryTarget } from '../backed-up-cluster.ts'
+import { create, finish, succeed, temporaryTarget } from '../backed-up-cluster.ts'
 
 test('a new cluster gets every key of a backup', async (t) => {
   const [lost, target] = [await OperatedCluster.start({ keys: 5 }), temporaryTarget(t)]
@@ -79,19 +79,26 @@ test('a restore cancels the scheduled backup that is running', async () => {
   assert.match(jobs.all[0]?.reason ?? '', /a restore has begun/)
 })
 
-test("a backup into a node's data directory gets a warning, also through a link", async (t) => {
+test("a backup into a node's data directory is refused, also through a link", async (t) => {
   const [cluster, root] = [await OperatedCluster.start({ keys: 1 }), temporaryTarget(t)]
   await mkdir(`${root}/n1`, { recursive: true })
   await symlink(`${root}/n1`, `${root}/link`)
   await cluster.kill('n1')
   cluster.host('n1').changeSettings([`node.data=${root}/n1`])
   await cluster.startNodes('n1')
-  const isWarned = async (folder: string) => {
-    const job = cluster.node('n1').backup.jobs.create({ target: `${root}/${folder}` })
-    await succeed(cluster, job)
-    return /inside the node's data directory/.test(job.status().notes.join())
+  const { jobs } = cluster.node('n1').backup
+  for (const folder of ['n1', 'n1/backups', 'link/new/backups']) {
+    const { state, reason } = await finish(cluster, jobs.create({ target: `${root}/${folder}` }))
+    assert.equal(state, 'failed')
+    assert.match(reason ?? '', /inside the node's data directory/)
   }
-  assert.equal(await isWarned('n1/backups'), true)
-  assert.equal(await isWarned('link/new/backups'), true)
-  assert.equal(await isWarned('n1-backups'), false)
+  assert.deepEqual(await readdir(`${root}/n1`), [])
+  await create(cluster, { target: `${root}/n1-backups` })
+})
+
+test('a restore of a prefix that no key has fails', async (t) => {
+  const [cluster, target] = [await OperatedCluster.start({ keys: 1 }), temporaryTarget(t)]
+  await create(cluster, { target })
+  const job = cluster.node('n1').backup.jobs.restore({ target, prefix: 'misspelt' })
+  assert.match((await finish(cluster, job)).reason ?? '', /no key .* has that prefix/)
 })

@@ -51,7 +51,9 @@ for (const archive of await readdir(fixtures)) {
     test(`a new cluster restores ${backup}/ in ${archive}`, async (t) => {
       const { folder, node } = await startWith(t, archive, backup, 'backup.key')
       const key = backup === 'backup' ? [] : ['--key-file', join(folder, 'backup.key')]
-      await runBackup(node, 'restore', join(folder, backup), ...key)
+      // Release 0.5.0 did not record whether atomic writes ran during a backup.
+      const consent = archive.includes('0.5.0') ? ['--allow-torn'] : []
+      await runBackup(node, 'restore', join(folder, backup), ...key, ...consent)
       await assertContent(node)
       await assertWritable(clientOf(node))
     })
