@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import { packageVersion } from '../server/process/package-root.ts'
 import { addCommand, CliCommand } from './common/command.ts'
+import { refuseUnsetVariables } from './common/refuse-unset-variables.ts'
 import type { Terminal } from './common/terminal.ts'
 import { registerStart } from './start.ts'
 
@@ -20,6 +21,7 @@ export async function createProgram(terminal: Terminal, firstArgument?: string):
     })
     .showHelpAfterError('(add --help for usage and an example)')
     .helpCommand(false)
+    .hook('preAction', (_program, running) => refuseUnsetVariables(running))
   // A node would keep the other commands in the memory of both its threads.
   const groups =
     firstArgument === 'start'

@@ -1,10 +1,11 @@
 import { setImmediate as nextTick } from 'node:timers/promises'
-import type { AnnealClient, ListedItem, ListOptions } from '../../client/index.ts'
+import type { ListedItem, ListOptions } from '../../client/index.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { showCount } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import { clearLine, notify } from '../common/terminal.ts'
+import { describeUnknownBucket, isUnknownBucket } from '../common/unknown-bucket.ts'
 import { formatLine } from './line-format.ts'
 import { firstCall, pagesOfKeys } from './retry.ts'
 
@@ -25,12 +26,13 @@ export function registerExport(program: CliCommand): void {
     .option('--prefix <text>', 'only keys that start with this')
     .option('--start <key>', 'only keys from this one on')
     .option('--end <key>', 'only keys before this one')
+    .option('--allow-empty', 'accept a bucket that has neither keys nor properties')
     .addOption(quorumOption('r'))
     .clusterAction(exportBucket, { hasJson: false })
 }
 
 async function exportBucket(
-  { client, options, terminal }: Invocation<ListOptions>,
+  { client, options, terminal }: Invocation<ListOptions & { readonly allowEmpty?: boolean }>,
   bucket: string
 ) {
   const { prefix, start, end, r } = options
@@ -62,23 +64,11 @@ async function exportBucket(
   } finally {
     if (showsProgress) terminal.err(clearLine)
   }
+  if (keys === 0 && !options.allowEmpty && (await isUnknownBucket(client, bucket)))
+    throw failedExit(`${describeUnknownBucket(bucket)}, and --allow-empty exports it all the same`)
   if (!terminal.isOutClosed()) await terminal.out(formatLine({ bucket, type }, last, false))
   if (terminal.isOutClosed()) throw failedExit('the export is incomplete: its output was closed')
   notify(terminal, `exported ${showCount(keys, 'key')} of ${bucket}`)
-  if (keys === 0 && (await isUnknown(client, bucket))) {
-    notify(
-      terminal,
-      `bucket ${bucket} has never existed, or has lost all its keys and properties; \`anneal buckets\` lists the others`
-    )
-  }
-}
-
-/** The export is complete by now, so a failure of this question is ignored. */
-function isUnknown(client: AnnealClient, name: string): Promise<boolean> {
-  return client.buckets().then(
-    (all) => all.every(({ bucket }) => bucket !== name),
-    () => false
-  )
 }
 
 /** Fetches the next item while the caller works on one. */

@@ -82,6 +82,8 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
   )
   if (differing.size > 0)
     throw failedExit('the two sides differ: stop the writers of Redis, and import again')
+  if (counts.keys === 0 && !options.partial)
+    throw failedExit('the source has no keys: check its URL, or accept that with --partial')
   if (skipped.size > 0 && !options.partial)
     throw failedExit(
       'some keys cannot be imported as they are: move them in another way, or accept that with --partial'

@@ -1,4 +1,5 @@
-import type { Quorum, WriteResult } from '../../client/index.ts'
+import type { Quorum, Sibling, WriteResult } from '../../client/index.ts'
+import { valuesOf } from '../../client/update.ts'
 import type { CliCommand, Invocation } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
@@ -18,18 +19,24 @@ export interface ReadThenWriteOptions {
 export function addWriteOptions(command: CliCommand): CliCommand {
   return command
     .addOption(ifMatchOption())
-    .option('--context <context>', 'use this causal context instead of reading first')
+    .option('--context <context>', 'replace only what the read with this causal context has seen')
     .option('--blind', 'do not read first')
     .addOption(quorumOption('r', 'the quorum of the initial read'))
     .addOption(quorumOption('w'))
 }
 
-/** Reads the key unless an option replaces the read, passes the causal context to `write`, and prints the result. */
+/**
+ * Reads the key unless an option replaces the read, passes the causal context to `write`, and prints the result. `readValues`
+ * returns the values that the write replaces, and reads them if that has not happened yet.
+ */
 export async function readThenWrite(
   { client, options, terminal, print }: Invocation<ReadThenWriteOptions>,
   bucket: string,
   key: string,
-  write: (context?: string) => Promise<{ result?: WriteResult; text: string }>
+  write: (
+    context: string | undefined,
+    readValues: () => Promise<readonly Sibling[]>
+  ) => Promise<{ result?: WriteResult; text: string }>
 ): Promise<void> {
   const { blind, context, r, ifMatch, ifAbsent } = options
   if (blind && context !== undefined) {
@@ -37,7 +44,9 @@ export async function readThenWrite(
   }
   const skipsRead = blind || ifAbsent || (context ?? ifMatch) !== undefined
   const read = skipsRead ? null : await client.get(bucket, key, { r })
-  const { result, text } = await write(read?.context ?? context)
+  const readValues = async () =>
+    blind || ifAbsent ? [] : valuesOf(read ?? (await client.get(bucket, key, { r })))
+  const { result, text } = await write(read?.context ?? context, readValues)
   const written = result ?? { context: null, etag: null, expires: null }
   const siblingsSettled = read?.kind === 'siblings' ? read.siblings.length : 0
   await print({ bucket, key, ...written, siblingsSettled }, () => `${printable(text)}\n`)

@@ -112,7 +112,7 @@ function welcome(
     `Anneal runs on this machine: ${showCount(nodes.length, 'node')}, ready after ${seconds.toFixed(1)} s.\n`,
     table(['  node', 'HTTP', 'peers', 'pid'], rows),
     'Write on one node, read on another:\n',
-    `  curl -X PUT -H 'Content-Type: text/plain' --data 'hello' ${first?.url}/${path}`,
+    `  curl -X PUT -H 'Content-Type: text/plain' --data-binary 'hello' ${first?.url}/${path}`,
     `  curl ${second?.url}/${path}`,
     '\nIf you repeat the PUT, both writes are kept as siblings, and the read returns 300 with both.',
     '\nMake the replicas differ, and see them heal (from another terminal):\n',

@@ -155,3 +155,58 @@ test('put --if-absent is refused in a bucket that is not consistent', async () =
   assert.match(stderr, /claim keys in a bucket of the type consistent/)
   assert.match((await anneal(n1, 'get', 'cli', 'claimed')).stderr, /no such key/)
 })
+
+test('an unset variable or a misspelt bucket fails, and changes nothing', async () => {
+  await anneal(n1, 'put', 'slips', 'ada', 'milk')
+  const slips = [
+    [2, ['put', 'slips', 'ada']],
+    [2, ['put', 'slips', 'ada', '']],
+    [2, ['put', 'slips', 'ada', '-']],
+    [2, ['put', 'slips', 'ada', 'tea', '--context', '']],
+    [2, ['delete', 'slips', 'ada', '--if-match', '']],
+    [2, ['export', 'slips', '--prefix', '']],
+    [2, ['import', '--into', '--if-absent']],
+    [2, ['backup', 'restore', '/backups', '--bucket', 'slips', '--prefix', '', '--yes']],
+    [2, ['backup', 'restore', '/backups', '--bucket', 'slips', '--into', '--dry-run']],
+    [1, ['export', 'silps']],
+    [1, ['ls', 'silps']],
+    [1, ['delete', 'silps', 'ada']],
+    [1, ['bucket', 'drop', 'silps', '--yes']]
+  ] as const
+  for (const [code, args] of slips) {
+    const { exitCode, stdout } = await anneal(n1, ...args)
+    assert.deepEqual([exitCode, stdout], [code, ''], args.join(' '))
+  }
+  // In a loop, the input of the command is the rest of the loop's list.
+  const inLoop = await run(['put', 'slips', 'ada', '--node', n1], { stdin: 'bob\neve\n' })
+  assert.equal(inLoop.exitCode, 2)
+  assert.equal((await anneal(n1, 'get', 'slips', 'ada')).stdout, 'milk')
+  await anneal(n1, 'put', 'slips', 'ada', '', '--allow-empty')
+  assert.deepEqual(await anneal(n1, 'get', 'slips', 'ada'), { exitCode: 0, stdout: '', stderr: '' })
+})
+
+for (const type of ['siblings', 'consistent']) {
+  test(`put keeps what it does not name in a ${type} bucket`, async () => {
+    const bucket = `edited-${type}`
+    await anneal(n1, 'bucket', bucket, '--type', type)
+    const headers = { 'content-type': 'text/x-draft', 'x-meta-owner': 'ada' }
+    await fetch(`${n1}/kv/${bucket}/k?ttl=5000`, { method: 'PUT', headers, body: '1' })
+    const read = async () => json(await anneal(n1, 'get', bucket, 'k', '--json'))
+    const after = async (...flags: string[]) => {
+      assert.equal((await anneal(n1, 'put', bucket, 'k', '2', ...flags)).exitCode, 0)
+      const { expires, contentType, meta } = await read()
+      return { expires, contentType, meta }
+    }
+    const { expires } = await read()
+    const kept = { expires, contentType: 'text/x-draft', meta: { owner: 'ada' } }
+    assert.deepEqual(await after(), kept)
+    assert.deepEqual(await after('--no-meta'), { ...kept, meta: {} })
+    if (type === 'consistent')
+      assert.deepEqual(await after('--if-match', `${(await read())['etag']}`), {
+        ...kept,
+        meta: {}
+      })
+    const named = await after('--ttl', '0', '--content-type', 'text/plain')
+    assert.deepEqual(named, { expires: null, contentType: 'text/plain', meta: {} })
+  })
+}

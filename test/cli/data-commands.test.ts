@@ -1,7 +1,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { nodeUrls } from '../../cli/common/command.ts'
-import { sendMissing, sendProblem, sendSiblings, sendValue, startFakeNode } from './fake-node.ts'
+import {
+  sendJson,
+  sendMissing,
+  sendProblem,
+  sendSiblings,
+  sendValue,
+  startFakeNode
+} from './fake-node.ts'
 import { run } from './fake-terminal.ts'
 
 test('get writes the bytes of the value and nothing else', async (t) => {
@@ -112,7 +119,7 @@ test('put reads the context first and sends it along', async (t) => {
   const outcome = await run(['put', 'b', 'k', 'new', '--w', '2', '--node', node.url])
   assert.deepEqual(outcome, { exitCode: 0, stdout: 'stored 3 bytes as b/k\n', stderr: '' })
   const write = node.requests[1]
-  assert.equal(write?.url, '/kv/b/k?w=2')
+  assert.equal(write?.url, '/kv/b/k?w=2&ttl=0')
   assert.equal(write?.body, 'new')
   assert.equal(write?.headers['causal-context'], 'c1')
 })
@@ -152,7 +159,7 @@ test('get, put and delete accept both quorums and send the relevant one', async 
   assert.deepEqual(asked, [
     'GET /kv/b/k?r=all',
     'GET /kv/b/k?r=all',
-    'PUT /kv/b/k?w=1',
+    'PUT /kv/b/k?w=1&ttl=0',
     'GET /kv/b/k?r=all',
     'DELETE /kv/b/k?w=1'
   ])
@@ -182,7 +189,8 @@ test('put reports the siblings that it replaces', async (t) => {
 
 test('delete sends no request if its read finds nothing', async (t) => {
   const node = await startFakeNode(t, (request, response) => {
-    if (request.method === 'GET') sendMissing(response)
+    if (request.url.startsWith('/buckets')) sendJson(response, 200, { buckets: [{ bucket: 'b' }] })
+    else if (request.method === 'GET') sendMissing(response)
     else response.writeHead(204, { 'causal-context': 'c', etag: '"e"' }).end()
   })
   const { stdout, exitCode } = await run(['delete', 'b', 'k', '--node', node.url])
@@ -194,7 +202,7 @@ test('delete sends no request if its read finds nothing', async (t) => {
   assert.equal(node.requests.at(-1)?.method, 'DELETE')
 })
 
-test('put and delete do not read with --blind, nor with --context', async (t) => {
+test('put does not read with --blind, nor delete with --context', async (t) => {
   const node = await startFakeNode(t, (_, response) =>
     response.writeHead(204, { 'causal-context': 'c8' }).end()
   )

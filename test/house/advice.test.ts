@@ -103,7 +103,8 @@ test('a wrong command, subcommand or flag would be found', () => {
 })
 
 test('every flag that a message names belongs to a command', () => {
-  const flags = new Set(allFlags(program))
+  // The demo shows a command line of curl.
+  const flags = new Set([...allFlags(program), '--data-binary'])
   // These texts are for other programs: the shells, the browser and blockdev.
   const own = messages.filter(
     ({ file }) => !/^(cli\/completion|dashboard)\/|read-ahead\.ts$/.test(file)

@@ -116,7 +116,8 @@ test('an export that is cut short anywhere fails the import, and that of an empt
     (await anneal('import --partial', stdout.slice(0, stdout.indexOf('\n')))).exitCode,
     0
   )
-  assert.equal((await anneal('import', (await anneal('export empty')).stdout)).exitCode, 0)
+  const empty = await anneal('export empty --allow-empty')
+  assert.equal((await anneal('import', empty.stdout)).exitCode, 0)
 })
 
 test('bad lines are named by number, and the others are imported in order', async () => {

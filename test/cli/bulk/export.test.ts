@@ -46,9 +46,12 @@ test('an export keeps its range on every page, and counts its keys on a terminal
   assert.equal((await run([...args, '--start', 'g'])).exitCode, 2)
 })
 
-test('an empty export says so if the cluster does not know its bucket', async (t) => {
-  const stderrWith = async (buckets: readonly object[]) =>
-    (await run(['export', 'b', '--node', (await nodeWith(t, [], buckets)).url])).stderr
-  assert.match(await stderrWith([]), /bucket b has never existed/)
-  assert.doesNotMatch(await stderrWith([properties]), /never existed/)
+test('an empty export fails and prints nothing if the cluster does not know its bucket', async (t) => {
+  const exportWith = async (buckets: readonly object[], ...flags: string[]) =>
+    run(['export', 'b', ...flags, '--node', (await nodeWith(t, [], buckets)).url])
+  const { exitCode, stdout, stderr } = await exportWith([])
+  assert.deepEqual([exitCode, stdout], [1, ''])
+  assert.match(stderr, /there is no bucket b/)
+  assert.equal((await exportWith([], '--allow-empty')).exitCode, 0)
+  assert.equal((await exportWith([properties])).exitCode, 0)
 })
