@@ -143,15 +143,14 @@ function backupTests(cluster: ComposeCluster): void {
     await data.expect('n4')
   })
 
-  test('a target outside the volumes gets advice for a container, and one among the data a warning', async () => {
+  test('a target outside the volumes gets advice for a container, and one among the data is refused', async () => {
     const refused = await backUp('/mnt/backups')
     assert.equal(refused.code, 1)
     assert.match(refused.stderr, /mounted volume/)
     assert.doesNotMatch(refused.stderr, /systemd/)
-    assert.match(
-      (await backUp('/var/lib/anneal/backups')).stdout,
-      /inside the node's data directory/
-    )
+    const amongData = await backUp('/var/lib/anneal/backups')
+    assert.equal(amongData.code, 1)
+    assert.match(amongData.stderr, /inside the node's data directory/)
   })
 }
 

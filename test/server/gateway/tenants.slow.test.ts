@@ -32,7 +32,7 @@ test('a tenant cannot lift its quota by a change, a reset or a drop', async () =
 test('a PUT of the properties keeps a quota that it does not name', async () => {
   await ask(node, rootToken, 'PUT /buckets/kept', { maxKeys: 5, ttl: 60 })
   const properties = jsonOf(await ask(node, rootToken, 'PUT /buckets/kept', { type: 'lww' }))
-  assert.partialDeepStrictEqual(properties, { type: 'lww', ttl: null, maxKeys: 5 })
+  assert.partialDeepStrictEqual(properties, { type: 'lww', ttl: 60, maxKeys: 5 })
 })
 
 test('a tenant with a quota starts no new bucket, and keeps those that it has', async (t) => {
