@@ -4,7 +4,7 @@ import { isMetBy, type Quorum, type ReplicaFilter } from '../../../ring/quorum.t
 import type { ReplicaGroup } from '../../../ring/replica-groups.ts'
 import type { KeysListed } from '../../peers/requests.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
-import { isInQuorum } from '../quorum.ts'
+import { awaitsBetterAnswer } from '../read/read-wait.ts'
 import { servedAfterLoss } from './local-scan.ts'
 
 /** The nodes that a round of a listing asks for one partition, or for a group of them that are all alike. */
@@ -21,43 +21,81 @@ export interface PartitionPlan extends ReplicaGroup {
 export interface ListingPoll {
   /** The holders that had answered when the poll began, or null if none had been asked. */
   readonly heard: ReadonlySet<string> | null
+  /** The holders that could still answer when the poll began. */
+  readonly awaited: ReadonlySet<string>
   readonly answers: Map<string, KeysListed | ReadFailure>
   readonly pending: Set<string>
 }
 
 /**
- * Whether a poll has the quorum of a partition. `hints` has the answers of the holders. With `isHopeful`, the pending
- * nodes count as if they had answered.
+ * Says whether a poll has the quorum of a partition and may use it, must wait for its pending nodes, or is of no use. `hints`
+ * has the answers of the holders.
  */
-export function isPollMet(
+export function judgePoll(
   part: PartitionPlan,
   poll: ListingPoll,
-  hints: ReadonlyMap<string, KeysListed | null>,
-  isHopeful: boolean
+  hints: ReadonlyMap<string, KeysListed | null>
+): 'met' | 'waiting' | 'lost' {
+  const hasListed = (id: string) => listedBy(poll, id, part) !== null
+  if (isMetWith(hasListed, part, poll, hints) && !mustWait(hasListed, part, poll)) return 'met'
+  const mayList = (id: string) => hasListed(id) || poll.pending.has(id)
+  const isPending = part.replicas.some((id) => poll.pending.has(id))
+  return isPending && isMetWith(mayList, part, poll, hints) ? 'waiting' : 'lost'
+}
+
+/** Whether the poll has the quorum if these replicas have listed the partition. */
+function isMetWith(
+  hasListed: ReplicaFilter,
+  part: PartitionPlan,
+  poll: ListingPoll,
+  hints: ReadonlyMap<string, KeysListed | null>
 ): boolean {
-  const { quorum, replicas, holders, fallbacks } = part
-  const hasListed = (id: string) =>
-    listedBy(poll, id, part) !== null || (isHopeful && poll.pending.has(id))
+  const { quorum, replicas, fallbacks } = part
+  const silent = coveredHolder(hasListed, part, poll)
+  if (silent !== null && isMetBy(quorum, (id) => id !== silent && hasListed(id))) return true
   const isInformed = informedIn(part, poll)
-  if (isMetBy(quorum, (id) => hasListed(id) && isInformed(id))) return true
-  const { heard } = poll
-  if (heard === null) return false
-  // A write that has a second copy is on another replica, or on another holder.
-  const [silent, ...others] = new Set([...holders.values()].flat().filter((id) => !heard.has(id)))
-  const hasAllOthers =
-    silent !== undefined &&
-    others.length === 0 &&
-    replicas.every((id) => id === silent || hasListed(id))
-  if (hasAllOthers && isMetBy(quorum, (id) => id !== silent && hasListed(id))) return true
-  // A fallback lacks the writes from before the outage, so it must not overtake a replica, or answer without one.
-  if (!replicas.some(hasListed)) return false
-  if (!isHopeful && replicas.some((id) => poll.pending.has(id) && isInQuorum(quorum, id)))
-    return false
   const isReplaced = (id: string) => {
     const fallback = fallbacks.get(id)
-    return fallback !== undefined && heard.has(fallback) && hints.get(fallback) !== null
+    return (
+      fallback !== undefined && poll.heard?.has(fallback) === true && hints.get(fallback) !== null
+    )
   }
-  return isMetBy(quorum, (id) => (hasListed(id) || isReplaced(id)) && isInformed(id))
+  // Fallbacks alone cannot say that a key is missing.
+  return (
+    replicas.some(hasListed) &&
+    isMetBy(quorum, (id) => (hasListed(id) || isReplaced(id)) && isInformed(id))
+  )
+}
+
+/** A replica is outstanding until it has answered, and also until the hints for it have been read. */
+function mustWait(hasListed: ReplicaFilter, part: PartitionPlan, poll: ListingPoll): boolean {
+  const { quorum, holders, fallbacks } = part
+  const isInformed = informedIn(part, poll)
+  const isCovered = coveredHolder(hasListed, part, poll) !== null
+  const isIntact = (id: string) =>
+    hasListed(id) && (isCovered || isInformed(id)) && !mayLackWrites(poll, id, part)
+  const isAwaited = (node?: string) => node !== undefined && poll.awaited.has(node)
+  const awaitsHints = (id: string) => !isCovered && holders.get(id)?.some(isAwaited) === true
+  return awaitsBetterAnswer(
+    quorum,
+    isIntact,
+    (id) => poll.pending.has(id) || isAwaited(fallbacks.get(id)) || awaitsHints(id)
+  )
+}
+
+/**
+ * Returns the only holder that has not answered, if all other replicas have. A write that has a second copy is then on
+ * another replica, or on another holder.
+ */
+function coveredHolder(
+  hasListed: ReplicaFilter,
+  { replicas, holders }: PartitionPlan,
+  { heard }: ListingPoll
+): string | null {
+  if (heard === null) return null
+  const [silent, ...others] = new Set([...holders.values()].flat().filter((id) => !heard.has(id)))
+  if (silent === undefined || others.length > 0) return null
+  return replicas.every((id) => id === silent || hasListed(id)) ? silent : null
 }
 
 /** The answers that make up the quorum of a partition. */
@@ -86,15 +124,6 @@ export function listedBy(
 
 function mayLackWrites(poll: ListingPoll, id: string, part: PartitionPlan): boolean {
   return listedBy(poll, id, part)?.served[part.partition] === servedAfterLoss
-}
-
-/** Whether the quorum counts a replica that has lost data, although a pending one could take its place. */
-export function awaitsIntact(part: PartitionPlan, poll: ListingPoll): boolean {
-  const { quorum, replicas } = part
-  if (!replicas.some((id) => mayLackWrites(poll, id, part))) return false
-  const isIntact = (id: string) =>
-    listedBy(poll, id, part) !== null && !mayLackWrites(poll, id, part)
-  return !isMetBy(quorum, isIntact) && isMetBy(quorum, (id) => isIntact(id) || poll.pending.has(id))
 }
 
 /** Selects the replicas whose holders had all answered before the poll. */

@@ -32,8 +32,7 @@ import type { PeerLatencies } from '../read/peer-latencies.ts'
 import { fastestFirst } from '../read/read-attempt.ts'
 import { Fallbacks } from '../sloppy-quorum.ts'
 import {
-  awaitsIntact,
-  isPollMet,
+  judgePoll,
   type ListingPoll,
   listedBy,
   type PartitionPlan,
@@ -238,7 +237,8 @@ export class ListingRound {
     const all = this.#inOrder([...shares.keys()])
     const asksFew = heard === null && cluster.featureLevel >= listedValuesLevel
     const first = asksFew ? this.#fewest(all) : all
-    const poll: ListingPoll = { heard, answers: new Map(), pending: new Set() }
+    const awaited = new Set(heard === null ? this.#targetsByHolder().keys() : this.#pendingHolders)
+    const poll: ListingPoll = { heard, awaited, answers: new Map(), pending: new Set() }
     let isOpen = true
     const ask = (id: string) => {
       if (!isOpen || poll.pending.has(id) || poll.answers.has(id)) return
@@ -287,11 +287,9 @@ export class ListingRound {
 
   /** Ends the poll if it has all quorums, or cannot get one of them. Returns whether it has ended. */
   #decide(poll: ListingPoll): boolean {
-    const unmet = this.#parts.filter(
-      (part) => !isPollMet(part, poll, this.#hints, false) || awaitsIntact(part, poll)
-    )
-    const lost = unmet.find((part) => !isPollMet(part, poll, this.#hints, true))
-    if (unmet.length > 0 && lost === undefined) return false
+    const verdicts = this.#parts.map((part) => judgePoll(part, poll, this.#hints))
+    const lost = this.#parts[verdicts.indexOf('lost')]
+    if (lost === undefined && verdicts.includes('waiting')) return false
     this.#openPolls--
     if (lost === undefined) this.#result.resolve(this.#resultOf(poll))
     else this.#onLost(lost, poll)

@@ -11,6 +11,7 @@ import {
 import type { ReadFailure } from '../peer-outcome.ts'
 import { isInQuorum, type QuorumNumbers, type ReplicaCounts, shortfall } from '../quorum.ts'
 import { type HintHolders, maySkipHolder } from './hint-holders.ts'
+import { awaitsBetterAnswer } from './read-wait.ts'
 
 /** What a read knows before it starts. */
 export interface ReadSetup {
@@ -305,34 +306,21 @@ export class QuorumRead {
     else if (!this.#askOrWait(this.#missing())) this.#answer()
   }
 
-  /**
-   * Answers if the copies so far may be returned. Fallbacks hold only the writes since an outage began, so they
-   * alone cannot say "not found", and they must not overtake a replica. Otherwise A and B confirm a write, A dies, and
-   * C and a fallback answer before B.
-   */
+  /** Answers if the copies so far may be returned. Fallbacks hold only the writes since an outage began, so they alone cannot say "not found". */
   #answer(): void {
     const { answered, hinted, isSloppy } = this
-    const isEligible = ({ replica }: Slot) => isInQuorum(this.#setup.quorum, replica)
-    if (isSloppy && this.#askOrWait(this.#unasked().filter(isEligible))) return
+    const { quorum, isRunning } = this.#setup
+    const isOutstanding = (id: string) => isPending(this.#slotOf(id)) && (isSloppy || isRunning(id))
+    if (awaitsBetterAnswer(quorum, this.#isIntact, isOutstanding)) {
+      const isEligible = ({ replica }: Slot) => isInQuorum(quorum, replica)
+      if (isSloppy ? this.#askOrWait(this.#unasked().filter(isEligible)) : this.widen()) return
+    }
     const versions = this.merged()
     if (versions.length === 0 && isSloppy && hinted === answered) {
       if (!this.#askOrWait(this.#unasked().slice(0, 1))) this.state = { kind: 'failed' }
       return
     }
-    if (this.#reliesOnLossyReplica() && this.widen()) return
     this.state = { kind: 'answered', versions, asked: this.asked, answered, hinted, isSloppy }
-  }
-
-  /**
-   * Whether the quorum counts a replica that has lost data, although another has yet to answer. A and B confirm a write,
-   * A loses its disk, and A and C would answer "not found". A would also say that of every key to a read of one replica.
-   */
-  #reliesOnLossyReplica(): boolean {
-    const { quorum, isRunning } = this.#setup
-    if (!this.#slots.some(({ mayLackWrites }) => mayLackWrites)) return false
-    const isIntact = (id: string) => this.#counts(id) && !this.#slotOf(id).mayLackWrites
-    const isOpen = (id: string) => isRunning(id) && isPending(this.#slotOf(id))
-    return !isMetBy(quorum, isIntact) && quorum.some(({ replicas }) => replicas.some(isOpen))
   }
 
   /** Asks these replicas. Returns false if there are none, and no answer is outstanding either. */
@@ -414,6 +402,9 @@ export class QuorumRead {
   }
 
   readonly #countsItself: ReplicaFilter = (id) => this.#counts(id) && !hasFallback(this.#slotOf(id))
+
+  readonly #isIntact: ReplicaFilter = (id) =>
+    this.#countsItself(id) && !this.#slotOf(id).mayLackWrites
 
   readonly #mayCount: ReplicaFilter = (id) => isPending(this.#slotOf(id)) || this.#counts(id)
 }

@@ -183,8 +183,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: quorumRead,
-        find: 'this.#reliesOnLossyReplica() &&',
-        replace: 'false &&'
+        find: '&& !this.#slotOf(id).mayLackWrites',
+        replace: ''
       }
     ]
   },
@@ -195,8 +195,8 @@ export const serverMutants: readonly Mutant[] = [
     script: 'a wiped replica and a stale one make a quorum',
     edits: [
       {
-        file: 'server/quorum/list/listing-round.ts',
-        find: ' || awaitsIntact(part, poll)',
+        file: 'server/quorum/list/listing-poll.ts',
+        find: '&& !mayLackWrites(poll, id, part)',
         replace: ''
       }
     ]
