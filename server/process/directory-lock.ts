@@ -28,9 +28,6 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   await makePrivate(directory)
   try {
     const level = await openLock(path)
-    // LevelDB has one thread for the compactions of a process, which inherits the priority of the thread that first needs
-    // it. This starts it, so that a read by the scan thread cannot give it the lowest priority.
-    await level.compactRange(Buffer.of(0), Buffer.of(0))
     // The inode and the birth time differ in a copy, but not when the disk is mounted elsewhere.
     const { ino, birthtimeNs } = await stat(path, { bigint: true })
     return { mark: `${ino}:${birthtimeNs}`, release: () => level.close() }

@@ -11,6 +11,7 @@ import { areFilesDamaged, isDamage, rootCause, rootMessage } from '../rows/damag
 import {
   bytesOfRows,
   type Database,
+  type DatabaseOperation,
   isCutShort,
   type LevelStats,
   sliceBytesMax
@@ -19,6 +20,7 @@ import { readEach } from '../rows/disk-reads.ts'
 import { fenceRowKeys, objectsRange, type RowRange, rowAfter } from '../rows/keys.ts'
 import { HeldFiles } from './files/held-files.ts'
 import { TableScrub } from './files/table-scrub.ts'
+import { FlushGuard } from './flush-guard.ts'
 import { type LevelOptions, levelZeroTablesMax } from './level-options.ts'
 import { ScanThread } from './scan-thread.ts'
 
@@ -48,7 +50,7 @@ export async function openLevel(
   log: Log | null = null
 ): Promise<Database> {
   try {
-    const level = await openFiles(directory, { ...options, multithreading: true })
+    const level = await openFiles(directory, options)
     return await prepare(level, options, log).catch(async (thrown) => {
       // Release the lock, so that the directory can be replaced.
       await level.close().catch(() => {})
@@ -61,12 +63,14 @@ export async function openLevel(
 
 /** Writes the fences, and adds the operations on tables to an open LevelDB. */
 async function prepare(level: LevelDb, options: LevelOptions, log: Log | null): Promise<Database> {
-  const database = adaptLevel(level)
-
-  // Compacting an empty range only flushes the memtable.
-  const flush = () => level.compactRange(belowAllKeys, belowAllKeys)
-  await putFences(database, flush)
   const { writeBufferBytes, tableBytes } = options
+  const guard = new FlushGuard(adaptLevel(level), level.location, writeBufferBytes)
+  const { database } = guard
+  const compactRange = ({ from, to }: RowRange) =>
+    guard.flushing(() => level.compactRange(from, to))
+  // Compacting an empty range only flushes the memtable.
+  const flush = () => compactRange({ from: belowAllKeys, to: belowAllKeys })
+  await putFences(database, flush)
   let statsText = level.getProperty('leveldb.stats')
   // The start has written the log of the previous run as a table. No batch of this run has caused that.
   const recoveredBytes = parseStats(statsText).writtenBytes
@@ -87,16 +91,17 @@ async function prepare(level: LevelDb, options: LevelOptions, log: Log | null): 
     await flush()
     if (range.from.equals(range.to)) return true
     if (compactionBytes(stats(), tableBytes) > freeBytes) return false
-    // During a call of `compactDeepest`, LevelDB may move dead rows to a new, deeper level, which needs another call.
+    // During a compaction, LevelDB may move dead rows to a new, deeper level, which needs another one.
     const depth = () => stats().levelBytes.findLastIndex((bytes) => bytes > 0)
     let depthBefore: number
     do {
       depthBefore = depth()
-      await compactDeepest(level, range)
+      await database.batch(overlapOf(range))
+      await compactRange(range)
     } while (depth() > depthBefore)
     return true
   }
-  const thread = new ScanThread(level.location, log)
+  const thread = new ScanThread(database, log)
   const held = new HeldFiles(
     level.location,
     options.maxHeldFiles ?? 0,
@@ -125,12 +130,11 @@ async function prepare(level: LevelDb, options: LevelOptions, log: Log | null): 
 }
 
 /**
- * Compacts a range down to its deepest level. LevelDB rewrites a table of that level only if a table above overlaps it,
- * and a flush can put a row and its deletion there together. Deleting two keys that no row has creates the overlap.
+ * Returns what makes a compaction of the range reach its deepest level. LevelDB rewrites a table of that level only if a table
+ * above overlaps it, and a flush can put a row and its deletion there together. Deleting two keys that no row has creates the overlap.
  */
-async function compactDeepest(level: LevelDb, { from, to }: RowRange): Promise<void> {
-  await level.batch([from, to].map((end) => ({ type: 'del', key: rowAfter(end) })))
-  await level.compactRange(from, to)
+function overlapOf({ from, to }: RowRange): DatabaseOperation[] {
+  return [from, to].map((end) => ({ type: 'del', key: rowAfter(end) }))
 }
 
 /**
@@ -173,11 +177,8 @@ async function putFences(database: Database, flush: () => Promise<void>): Promis
   if (early !== undefined) await database.batch(early)
 }
 
-/** Opens LevelDB without any wrapper. With `multithreading`, other threads of this process can open it too. */
-export async function openFiles(
-  directory: string,
-  options: LevelOptions & { readonly multithreading?: true }
-): Promise<LevelDb> {
+/** Opens LevelDB without any wrapper. */
+export async function openFiles(directory: string, options: LevelOptions): Promise<LevelDb> {
   await makeDirectory(directory)
   // LevelDB treats a directory without CURRENT as new, and deletes its tables.
   if (!(await readdir(directory)).includes('CURRENT') && (await dataFiles(directory)).length > 0) {
@@ -185,7 +186,6 @@ export async function openFiles(
   }
   const level = new Level<Buffer, Buffer>(directory, {
     ...bufferEncodings,
-    multithreading: options.multithreading ?? false,
     cacheSize: options.cacheBytes,
     writeBufferSize: options.writeBufferBytes,
     maxFileSize: options.tableBytes,

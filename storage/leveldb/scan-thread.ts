@@ -1,20 +1,15 @@
 import { extname } from 'node:path'
-import { Worker } from 'node:worker_threads'
+import { MessageChannel, Worker } from 'node:worker_threads'
 import { messageOf } from '../../core/errors.ts'
 import { scanThreadHeapMib } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import type { LeafScan, LeafScanRequest } from '../rows/database.ts'
+import { type ScanReads, serveReads } from './scan-reads.ts'
 
 /** What `scan-worker.ts` is asked to do. It answers in order, and with null if a task has failed. */
 export type ScanTask =
   | { readonly kind: 'leaves'; readonly request: LeafScanRequest; readonly treeKey: Uint8Array }
   | { readonly kind: 'table'; readonly path: string; readonly size: number }
-
-/** Tells the thread to close its handle and exit. It sets `hasClosed[0]` for an owner that cannot wait for an event. */
-export interface ScanStop {
-  readonly kind: 'stop'
-  readonly hasClosed: Int32Array
-}
 
 interface PendingTask {
   readonly resolve: (answer: unknown) => void
@@ -29,29 +24,24 @@ const idleMs = 10_000
  * and goes on doing so until the thread has answered.
  */
 const answerMsMax = 2000
-/** An owner that exits while the thread runs waits this long for it. */
-const exitWaitMs = 10_000
 
 /**
- * Runs long reads of an open LevelDB in a thread of the lowest priority, which has a heap of its own. The thread only
- * confirms that data is intact. Whenever it does not, for whatever reason, the caller repeats the work on the event loop.
- *
- * The thread always ends itself. `terminate` may interrupt a native call of classic-level, which then aborts the process.
+ * Verifies rows and tables in a thread of the lowest priority, which has a heap of its own. The thread only confirms that
+ * data is intact. Whenever it does not, for whatever reason, the caller repeats the work on the event loop.
  */
 export class ScanThread {
-  readonly #directory: string
+  readonly #database: ScanReads
   readonly #log: Pick<Log, 'warn'> | null
   /** Oldest first. */
   readonly #pending: PendingTask[] = []
   /** `ended` is final: the database is closing, or the thread has failed. */
   #worker: Worker | 'idle' | 'ended' = 'idle'
-  #askToStop = () => {}
   #idleTimer: NodeJS.Timeout | undefined
   /** Resolves when all threads that were started have exited. */
   #exited = Promise.resolve()
 
-  constructor(directory: string, log: Pick<Log, 'warn'> | null) {
-    this.#directory = directory
+  constructor(database: ScanReads, log: Pick<Log, 'warn'> | null) {
+    this.#database = database
     this.#log = log
   }
 
@@ -66,7 +56,7 @@ export class ScanThread {
     return (await this.#ask({ kind: 'table', path, size })) === true
   }
 
-  /** Ends the thread, and waits for its running read. The thread uses the database's block cache, so that must close later. */
+  /** Ends the thread, and waits until it has exited. */
   close(): Promise<void> {
     this.#stop('ended')
     return this.#exited
@@ -76,25 +66,21 @@ export class ScanThread {
     try {
       // The extension differs between the source and the bundle.
       const program = new URL(`./scan-worker${extname(import.meta.url)}`, import.meta.url)
+      const { port1, port2 } = new MessageChannel()
       const worker = new Worker(program, {
-        workerData: this.#directory,
+        workerData: port2,
+        transferList: [port2],
         resourceLimits: {
           maxYoungGenerationSizeMb: scanThreadHeapMib.young,
           maxOldGenerationSizeMb: scanThreadHeapMib.old
         }
       })
-      const stop: ScanStop = { kind: 'stop', hasClosed: new Int32Array(new SharedArrayBuffer(4)) }
-      this.#askToStop = () => worker.postMessage(stop)
-      // Node.js terminates the threads of an owner that exits or has an uncaught exception, so this one must close first.
-      const stopAndWait = () => {
-        worker.postMessage(stop)
-        Atomics.wait(stop.hasClosed, 0, 0, exitWaitMs)
-      }
-      process.on('exit', stopAndWait)
-      worker.once('exit', () => process.off('exit', stopAndWait))
+      serveReads(port1, this.#database, () => this.#pending[0]?.isOverdue === false)
       const exited = new Promise<void>((resolve) => worker.once('exit', () => resolve()))
       this.#exited = this.#exited.then(() => exited)
-      worker.on('message', (answer) => this.#answer(answer))
+      worker.on('message', (answer) => {
+        if (this.#worker === worker) this.#answer(answer)
+      })
       worker.on('error', (error) => this.#fail(error))
       this.#worker = worker
     } catch (thrown) {
@@ -135,7 +121,7 @@ export class ScanThread {
   }
 
   #stop(next: 'idle' | 'ended'): void {
-    if (typeof this.#worker !== 'string') this.#askToStop()
+    if (typeof this.#worker !== 'string') void this.#worker.terminate()
     this.#worker = next
     while (this.#pending.length > 0) this.#answer(null)
     clearTimeout(this.#idleTimer)

@@ -4,24 +4,16 @@ import { readlinkSync } from 'node:fs'
 import { constants, setPriority } from 'node:os'
 import { basename } from 'node:path'
 import { parentPort, workerData } from 'node:worker_threads'
-import { Level } from 'level'
 import { assert } from '../../core/assert.ts'
 import { createHasher, digestBytes, type Hasher } from '../../core/hash.ts'
 import { scanLeaves } from '../merkle/leaf-scan.ts'
 import type { LeafScan } from '../rows/database.ts'
 import { checkTable } from './files/check-table.ts'
-import { adaptLevel, bufferEncodings } from './level.ts'
-import type { ScanStop, ScanTask } from './scan-thread.ts'
+import { readsThrough } from './scan-reads.ts'
+import type { ScanTask } from './scan-thread.ts'
 
 assert(parentPort !== null, 'the program runs in a worker thread')
-// The node has the database open, so this only adds a handle.
-const level = new Level<Buffer, Buffer>(workerData, {
-  ...bufferEncodings,
-  multithreading: true,
-  createIfMissing: false
-})
-await level.open()
-const database = adaptLevel(level)
+const database = readsThrough(workerData)
 /** The key of the trees does not change while a database is open. */
 let entryDigest: Hasher | null = null
 
@@ -31,17 +23,9 @@ try {
   // Only Linux gives a thread a priority of its own.
 }
 
-// A stop does not wait behind the tasks. The close waits for the running read, and makes the later ones fail.
-parentPort.on('message', async (message: ScanTask | ScanStop) => {
-  if (message.kind !== 'stop') return
-  await level.close()
-  Atomics.store(message.hasClosed, 0, 1)
-  Atomics.notify(message.hasClosed, 0)
-  parentPort?.close()
-})
 // One task runs at a time, because its reads use the pool that the reads and commits of clients need.
-for await (const [task] of on(parentPort, 'message', { close: ['close'] }))
-  if (task.kind !== 'stop') parentPort.postMessage(await run(task).catch(() => null))
+for await (const [task] of on(parentPort, 'message'))
+  parentPort.postMessage(await run(task).catch(() => null))
 
 async function run(task: ScanTask): Promise<LeafScan | true | null> {
   if (task.kind === 'table') return checkTable(task.path, task.size).then(() => true)

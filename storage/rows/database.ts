@@ -41,7 +41,7 @@ export interface Levels {
    * Rejects if files are damaged.
    */
   checkTables(passes: number): Promise<number>
-  /** Runs `storage/merkle/leaf-scan.ts` in a thread of the lowest priority. Returns null if the scan or the thread fails, or takes too long. */
+  /** Runs `storage/merkle/leaf-scan.ts` in a thread of the lowest priority, which gets its rows from this one. Returns null if the scan or the thread fails, or takes too long. */
   scanLeaves(request: LeafScanRequest, treeKey: Uint8Array): Promise<LeafScan | null>
 }
 

@@ -103,7 +103,7 @@ describe('a LevelDB', () => {
   test('that is locked is refused with advice', async (t) => {
     const { directory, database } = await temporaryLevel(t)
     await database.close()
-    // Without `multithreading`, a handle holds the lock as another process would.
+    // A handle holds the lock as another process would.
     const holder = await openFiles(directory, options)
     t.after(() => holder.close())
     await assert.rejects(openLevel(directory, options), (error) => {

@@ -1,11 +1,9 @@
 import assert from 'node:assert/strict'
-import { spawnSync } from 'node:child_process'
 import { readdirSync } from 'node:fs'
 import { getPriority } from 'node:os'
-import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setImmediate as nextTick } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
+import { Worker } from 'node:worker_threads'
 import { openFiles, openLevel } from '../../../storage/leveldb/level.ts'
 import { ScanThread } from '../../../storage/leveldb/scan-thread.ts'
 import type { Database } from '../../../storage/rows/database.ts'
@@ -47,7 +45,7 @@ async function openThreadWorld(t: TestContext) {
   return { world, database, directory, onLoop }
 }
 
-test('the thread reads intact rows, large values and index entries alone', async (t) => {
+test('the thread verifies intact rows, large values and index entries alone', async (t) => {
   const { world, onLoop } = await openThreadWorld(t)
   world.trees.filters.discard(0)
   const found = await world.keeper.verifyInSteps(0, async () => {})
@@ -135,21 +133,23 @@ test('the event loop takes over from a thread that is late, until it has answere
 
 test('a thread that fails is logged once and not started again', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] })
-  const { directory } = await temporaryLevel(t)
+  const { database } = await temporaryLevel(t)
   const warn = t.mock.fn()
-  const thread = new ScanThread(join(directory, 'missing'), { warn })
+  t.mock.method(Worker.prototype, 'postMessage', function (this: Worker) {
+    this.emit('error', new Error('out of memory'))
+  })
+  const thread = new ScanThread(database, { warn })
   for (let i = 0; i < 2; i++) assert.equal(await thread.scanLeaves(wholePartition, treeKey), null)
   await thread.close()
   assert.equal(warn.mock.callCount(), 1)
 })
 
-for (const [ending, exitCode] of Object.entries({ close: 0, exit: 3, throw: 1 })) {
-  test(`a process survives a native call of the thread, and ends by ${ending}`, async (t) => {
-    const { database, directory } = await temporaryLevel(t)
-    await database.close()
-    const program = new URL('end-during-scan.ts', import.meta.url)
-    const args = ['--import', program.href, fileURLToPath(program), directory, ending]
-    const { status, signal, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
-    assert.deepEqual({ status, signal }, { status: exitCode, signal: null }, stderr)
-  })
-}
+test('a scan fails if one of its reads does, and the thread goes on', async (t) => {
+  const { database } = await openThreadWorld(t)
+  const slice = t.mock.fn(database.slice)
+  slice.mock.mockImplementationOnce(() => Promise.reject(new Error('IO error')))
+  const thread = new ScanThread({ slice, getMany: database.getMany }, null)
+  t.after(() => thread.close())
+  assert.equal(await thread.scanLeaves(wholePartition, treeKey), null)
+  assert.equal((await thread.scanLeaves(wholePartition, treeKey))?.end, 1024)
+})
