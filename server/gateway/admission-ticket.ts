@@ -30,7 +30,7 @@ import type { TokenRates } from './token-rates.ts'
 export interface Caller extends AuditedCaller {
   readonly credential: Credential | null
   readonly isConnected: boolean
-  /** Whether the way in which the connection has ended shows that the client wants none of its remaining requests. */
+  /** Whether the connection has ended in such a way that the client may want none of its remaining writes. */
   readonly hasGivenUp?: boolean
   /** Whether the node has stopped reading the connection, so that it would not see the client leave. */
   readonly isPaused?: boolean
@@ -394,10 +394,11 @@ export class Ticket implements Trace, RequestRecord {
 
   /** See `RequestRecord.hasLeft`. A client that has disconnected soon after its request may have closed only its sending side. */
   readonly hasLeft = (): boolean => {
+    if (this.caller.hasGivenUp) return true
     if (this.caller.isConnected) return false
     const { environment, queue } = this.#gateway
     const waitedMs = environment.clock.monotonic() - (this.#startedMs ?? Infinity)
-    return this.caller.hasGivenUp === true || waitedMs >= patienceMsMin || queue.isDelayed
+    return waitedMs >= patienceMsMin || queue.isDelayed
   }
 
   /**

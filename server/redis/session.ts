@@ -31,7 +31,7 @@ export interface Transaction {
   isBroken: boolean
 }
 
-interface WatchedKey {
+export interface WatchedKey {
   readonly database: number
   readonly key: string
   readonly revision: bigint
@@ -68,8 +68,10 @@ export class Session implements Caller {
   #access: Ticket
   /** The monotonic time since which the client has had no reply. */
   #waitingSinceMs: number
-  /** Null until the input has ended. */
-  #hasGivenUp: boolean | null = null
+  /** Whether the client had waited for a reply when its input ended. Null until then. */
+  #hasClosedWhileWaiting: boolean | null = null
+  /** Whether the replies have stalled since the end of the input. */
+  #hasStalledSinceEnd = false
 
   constructor(gateway: Gateway, socket: Socket, id: number) {
     const { nodeId, clock, config } = gateway.environment
@@ -84,30 +86,36 @@ export class Session implements Caller {
     this.#access = this.ticket('other')
     this.#waitingSinceMs = this.#openedMs
     const noteEnd = () => {
-      const waitedMs = clock.monotonic() - this.#waitingSinceMs
-      this.#hasGivenUp ??= waitedMs >= patienceMsMin || gateway.queue.isDelayed
+      this.#hasClosedWhileWaiting ??= this.#isStalled || gateway.queue.isDelayed
     }
     socket.once('end', noteEnd).once('close', noteEnd)
   }
 
   /** Notes that replies have left, or that input has arrived while no command was waiting. */
   noteProgress(): void {
+    this.#hasStalledSinceEnd = this.hasGivenUp
     this.#waitingSinceMs = this.#clock.monotonic()
   }
 
+  get #isStalled(): boolean {
+    return this.#clock.monotonic() - this.#waitingSinceMs >= patienceMsMin
+  }
+
   /**
-   * A client may close its side right after its last command, and still read. If it has waited in vain before it closed, or the node
-   * was too delayed to tell, it has more likely given up.
+   * Whether the client's writes must start no more. A client may close its side right after its last command, and still read.
+   * That looks the same as a client that has timed out and writes a newer value elsewhere. So once the input has ended, writes
+   * start only while the replies keep coming.
    */
   get hasGivenUp(): boolean {
-    return this.#hasGivenUp === true
+    if (this.#hasClosedWhileWaiting === null) return false
+    return this.#hasClosedWhileWaiting || this.#hasStalledSinceEnd || this.#isStalled
   }
 
   /** Whether the client can still be waiting for its replies. */
   get isConnected(): boolean {
     if (!this.socket.writable) return false
     if (!this.socket.readableEnded) return true
-    return !this.hasGivenUp && !this.#gateway.admission.wasPaused()
+    return !this.#hasClosedWhileWaiting && !this.#gateway.admission.wasPaused()
   }
 
   get ageMs(): number {

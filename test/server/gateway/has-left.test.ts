@@ -78,13 +78,14 @@ async function connectRedis(t: TestContext) {
       failure.reject(new Error('failed'))
       await once(client, 'data')
     },
-    /** Closes the client's side, and returns whether the node then takes the client for gone. */
-    async close() {
+    /** Closes the client's side, and returns whether the node takes the client for gone `afterMs` later. */
+    async close(afterMs = 0) {
       client.end()
       await once(socket, 'end')
-      wait(2000)
+      wait(afterMs)
       return session.ticket('redisWrite').hasLeft()
-    }
+    },
+    hasLeft: () => session.ticket('redisWrite').hasLeft()
   }
 }
 
@@ -109,4 +110,12 @@ test('a Redis client that closes after a wait for a reply has given up, even if 
   wait(1000)
   await send('GET a\r\n')
   assert.equal(await close(), true)
+})
+
+test('a Redis client that has closed at once is gone when its replies stall, and stays so', async (t) => {
+  const { send, close, answerKeyA, hasLeft } = await connectRedis(t)
+  await send('SET a 1\r\nSET b 1\r\n')
+  assert.equal(await close(300), true)
+  await answerKeyA()
+  assert.equal(hasLeft(), true)
 })
