@@ -3,7 +3,7 @@
  * last release does not know, and writes these only once `ClusterState.featureLevel` has reached the new level. See
  * docs/internals/membership.md#feature-levels.
  */
-export const latestFeatureLevel = 3
+export const latestFeatureLevel = 4
 /** This program writes the forms of this level at all times, so it shares no cluster with a program that is held below it. */
 export const oldestFeatureLevel = 2
 
@@ -13,6 +13,8 @@ export const restoreLeaseLevel = 3
 export const storedBehindLevel = 3
 /** From this level on, the answers of a listing bring small values, and may end early. */
 export const listedValuesLevel = 3
+/** From this level on, an intent may get its value after its lock, and that value may have any size and metadata. */
+export const fullIntentsLevel = 4
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
 export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {

@@ -147,12 +147,13 @@ const otherAnswerBytesMax = 700
 /** How long after its first attempt a command on a consistent key can be repeated. */
 export const receiptWindowMs = 60_000
 
-/** The most keys of one atomic write, and the most bytes of its values together. */
+/** The most keys of one atomic write, and the most bytes of its values together if it comes over HTTP. */
 export const atomicKeysMax = 16
 export const atomicValueBytesMax = 256 * kibi
 
-/** The most bytes of an intent: a value, the names of all keys, and their tokens. */
-export const intentBytesMax = atomicValueBytesMax + (atomicKeysMax + 1) * keyBytesCeiling
+/** The most bytes of an intent: a value with its metadata, the names of all keys, and their tokens. */
+export const intentBytesMax =
+  valueBytesCeiling + storedMetaBytesMax + (atomicKeysMax + 1) * keyBytesCeiling
 
 /** The most bytes that the receipts of one key may have together. */
 export const receiptsBytesMax = 16 * kibi

@@ -2,6 +2,7 @@ import type { Trace } from '../../core/trace.ts'
 import type { Count } from '../../storage/counts/count-table.ts'
 import type { NameRange } from '../../storage/counts/stored-counts.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
+import type { Computation, Computed, LackOfRoom } from '../atomic/computed-write.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
 import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
 import type { Command, CommandReply } from '../paxos/command.ts'
@@ -49,7 +50,7 @@ export interface ConsistentBucketsApi {
   /** Deletes all keys of those buckets that are consistent. Errors: those of `flushBuckets`. */
   empty(buckets: readonly string[]): Promise<void>
   /**
-   * Runs `attempt`, and repeats it if a new generation of the bucket has overtaken it. Call `run`, `listKeys` and `hasKeys`
+   * Runs `attempt`, and repeats it if a new generation of the bucket has overtaken it. Call `run`, `compute`, `listKeys` and `hasKeys`
    * only from an attempt. Errors: those of `DataService.acrossGenerations`.
    */
   acrossGenerations<T>(
@@ -60,6 +61,12 @@ export interface ConsistentBucketsApi {
   ): Promise<T>
   /** Runs a command on the proposer of a key. Errors: those of `CommandRouter.run`. */
   run(bucket: string, key: Buffer, command: Command, request: RequestRecord): Promise<CommandReply>
+  /** Reads and writes several keys at one instant. Errors: those of `ComputedWrite.run`. */
+  compute(
+    bucket: string,
+    computation: Computation,
+    request: RequestRecord
+  ): Promise<Pick<Computed, 'result'> | LackOfRoom>
   /** Reads one page of keys from a majority of their replicas. Errors: those of `Listings.page`. */
   listKeys(bucket: string, request: KeyListingRequest): Promise<KeyListing>
   /** Asks a majority of the replicas whether a bucket of any type has a key. Errors: those of `Listings.page`. */
@@ -102,7 +109,7 @@ export interface NodeFactsApi {
   servesData(): boolean
   uptimeMs(): number
   otherMemberCount(): number
-  /** Counts a transaction with several keys, for the status and the metrics. */
+  /** Counts a transaction or an MSET that has run as a batch and was not atomic, for the status and the metrics. */
   noteTransactionAcrossKeys(): void
   transactionsAcrossKeys(): number
   /** Returns a keyed hash of a position in a listing. All nodes get the same result, and a client cannot predict it. */

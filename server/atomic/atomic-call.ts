@@ -1,26 +1,28 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Meta } from '../../storage/versions/version.ts'
 import type { Conditions } from '../data/conditions.ts'
 import type { CommandIdentity } from '../paxos/command.ts'
 import type { RequestRecord } from '../process/request-record.ts'
 import type { Decision } from './steps.ts'
 
+export interface KeyPut {
+  readonly value: Uint8Array
+  readonly contentType: string
+  /** 0 means never, unless the put has `expiresAtMs`. */
+  readonly ttlMs: number
+  /** The value gets the expiry of the value that the conditions name. The coordinator reads it into `expiresAtMs`. */
+  readonly keepsExpiry?: boolean | undefined
+  readonly expiresAtMs?: number
+  /** Without it, the key keeps its metadata. */
+  readonly meta?: Meta | undefined
+}
+
 /** What a call checks and does on one of its keys. */
 export interface KeyPart {
   readonly key: ObjectKey
   readonly conditions?: Conditions | undefined
-  /** The new value, null for a delete, and undefined for a key that is only checked or read. A `ttlMs` of 0 means never. */
-  readonly write?:
-    | {
-        readonly value: Uint8Array
-        readonly contentType: string
-        readonly ttlMs: number
-        /** The value gets the expiry of the value that the conditions name, and `ttlMs` does not apply. */
-        readonly keepsExpiry?: boolean | undefined
-        /** That expiry, once the coordinator has read it. */
-        readonly keptExpiryMs?: number
-      }
-    | null
-    | undefined
+  /** The new value, null for a delete, and undefined for a key that is only checked or read. */
+  readonly write?: KeyPut | null | undefined
 }
 
 /** One call of a client. Its parts are in the order of their keys, so the first is the anchor. */
@@ -29,6 +31,8 @@ export interface AtomicCall {
   readonly parts: readonly KeyPart[]
   readonly identity: CommandIdentity | undefined
   readonly request: RequestRecord
+  /** The call needs a time that the voters of its anchor have confirmed. */
+  readonly isTimed?: boolean
 }
 
 /** A decision with a receipt holds for all attempts of the call. */

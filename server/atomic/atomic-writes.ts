@@ -65,16 +65,18 @@ interface AtomicPut {
 type GivenPart = KeyPart & AtomicPart
 
 /** The first attempt of a call is as fast as it can be. A later one locks the keys one after the other, and waits in line for each. */
-type Turn = 'first' | 'later'
+export type Turn = 'first' | 'later'
 
 /** The locks of one attempt. `tokens` are those of the keys after the anchor. */
-interface Locks {
+export interface Locks {
   readonly token: bigint
   readonly tokens: readonly bigint[]
+  /** For a timed call, the cluster's time at the lock of the anchor. */
+  readonly sinceMs: number
 }
 
 /** The outcome of a call that has written nothing, and whose checks or reads have held at one instant. */
-const proven = { kind: 'committed', isOwn: false } as const
+export const proven = { kind: 'committed', isOwn: false } as const
 const oneEtag = /^"?\d+"?$/
 
 /** Coordinates the atomic writes and the snapshots that this node's clients send. */
@@ -83,7 +85,7 @@ export class AtomicWrites {
   readonly counters = { commits: 0, unmet: 0, conflicts: 0 }
   readonly attempts: OpenAttempts
   readonly resolver: IntentResolver
-  readonly #context: PaxosContext
+  readonly context: PaxosContext
   readonly #commands: CommandRouter
   readonly #data: DataService
   readonly #keys: ConsistentKeys
@@ -95,7 +97,7 @@ export class AtomicWrites {
   ) {
     this.#data = data
     this.#keys = consistentKeys
-    this.#context = context
+    this.context = context
     this.#commands = commands
     this.#lines = new KeyLines(context.deadlines)
     this.attempts = new OpenAttempts(context)
@@ -127,7 +129,7 @@ export class AtomicWrites {
       throw new AnnealError('value_too_large', message)
     }
     for (const put of puts) {
-      checkValueSize(put, this.#context.config.limits)
+      checkValueSize(put, this.context.config.limits)
       checkContentType(put.contentType)
     }
     const timed = this.#data.timed(options, bytes)
@@ -164,10 +166,10 @@ export class AtomicWrites {
               return view.revision
             })
           )
-        const outcome = await this.#untilNoConflict(call, async (turn) => {
-          if (turn === 'first') return this.#secondPass(call, await readAll(false))
-          if (substituteFor(this.#context, call) === null) return this.#readLocked(call, readAll)
-          const message = `node ${this.#context.selfId} is slow, and the locks of a snapshot would hold up other clients: use another node`
+        const outcome = await this.untilNoConflict(call, async (turn) => {
+          if (turn === 'first') return this.secondPass(call, await readAll(false))
+          if (substituteFor(this.context, call) === null) return this.#readLocked(call, readAll)
+          const message = `node ${this.context.selfId} is slow, and the locks of a snapshot would hold up other clients: use another node`
           throw notApplied(notReady(message))
         })
         if (outcome.kind !== 'committed') throw errorOf(call, outcome)
@@ -178,8 +180,8 @@ export class AtomicWrites {
 
   /** Runs the call of a slow peer. Errors: DecodeError; those of `CommandRouter.run`. */
   async answerForwarded(request: Body<'transact'>): Promise<Body<'transacted'>> {
-    checkArrival(this.#context, request.arriveByMs)
-    return answerOfOutcome(await this.#coordinate(forwardedCallOf(this.#context, request)))
+    checkArrival(this.context, request.arriveByMs)
+    return answerOfOutcome(await this.#coordinate(forwardedCallOf(this.context, request)))
   }
 
   async #run(parts: GivenPart[], request: Started<WriteRequest>): Promise<void> {
@@ -190,8 +192,8 @@ export class AtomicWrites {
       throw notApplied(thrown)
     }
     const mayForward = request.refusal === undefined && !request.hasLeft?.()
-    const peer = mayForward ? substituteFor(this.#context, call) : null
-    const forwarded = peer === null ? null : await forwardCall(this.#context, peer, call)
+    const peer = mayForward ? substituteFor(this.context, call) : null
+    const forwarded = peer === null ? null : await forwardCall(this.context, peer, call)
     const outcome = forwarded ?? (await this.#coordinate(call, request.refusal))
     if (outcome.kind !== 'committed') throw errorOf(call, outcome)
   }
@@ -202,7 +204,7 @@ export class AtomicWrites {
     if (outcome === null && refusal !== undefined) throw refusal
     outcome ??= await (hasWrites(call.parts)
       ? this.#commitInTurn(await this.#withKeptExpiries(call))
-      : this.#untilNoConflict(call, (turn) =>
+      : this.untilNoConflict(call, (turn) =>
           turn === 'later' ? this.#readLocked(call) : this.#verify(call)
         ))
     // Rule 5: the first attempt may still be on its way, and must not commit after its repeat has reported a failure.
@@ -224,7 +226,7 @@ export class AtomicWrites {
   }
 
   /** Makes attempts until half of the time is over. Between two of them, the call holds no lock. */
-  async #untilNoConflict(
+  async untilNoConflict(
     call: AtomicCall,
     attempt: (turn: Turn) => Promise<CallOutcome>
   ): Promise<CallOutcome> {
@@ -236,7 +238,7 @@ export class AtomicWrites {
       if (outcome.hasReceipt || deadline.leftMs < deadline.timeoutMs / 2) return outcome
       // The transaction that was in the way has probably made the check fail. A read finds that out without a lock.
       const { key, conditions } = call.parts[outcome.place] ?? call.anchor
-      if (conditions && !holds(await this.#step(call, key, checkCommand(conditions))))
+      if (conditions && !holds(await this.step(call, key, checkCommand(conditions))))
         return { kind: 'unmet', place: outcome.place }
     }
   }
@@ -247,14 +249,24 @@ export class AtomicWrites {
     const parts = await Promise.all(
       call.parts.map(async (part) => {
         if (!part.write?.keepsExpiry) return part
-        const { expiresAtMs } = await this.#step(call, part.key, checkCommand(part.conditions))
-        return { ...part, write: { ...part.write, ttlMs: 0, keptExpiryMs: expiresAtMs } }
+        const { expiresAtMs } = await this.step(call, part.key, checkCommand(part.conditions))
+        return { ...part, write: { ...part.write, ttlMs: 0, expiresAtMs } }
       })
     )
     return { ...call, anchor: parts[0] ?? call.anchor, parts }
   }
 
-  async #commitInTurn(call: AtomicCall): Promise<CallOutcome> {
+  #commitInTurn(call: AtomicCall): Promise<CallOutcome> {
+    return this.inTurn(call, (turn) =>
+      this.withLocks(call, turn, (locks) => this.commit(call, locks))
+    )
+  }
+
+  /** Like `untilNoConflict`, after the earlier calls of this node that write the same keys. */
+  async inTurn(
+    call: AtomicCall,
+    attempt: (turn: Turn) => Promise<CallOutcome>
+  ): Promise<CallOutcome> {
     const entered: string[] = []
     let hasWaited = false
     try {
@@ -267,20 +279,17 @@ export class AtomicWrites {
         entered.push(key.id)
       }
       // A call that has waited knows that a key is busy, and a first attempt would only find that out.
-      return await this.#untilNoConflict(call, (turn) =>
-        this.#commit(call, hasWaited ? 'later' : turn)
-      )
+      return await this.untilNoConflict(call, (turn) => attempt(hasWaited ? 'later' : turn))
     } finally {
       for (const id of entered) this.#lines.leave(id)
     }
   }
 
-  #commit(call: AtomicCall, turn: Turn): Promise<CallOutcome> {
-    return this.#withLocks(call, turn, async ({ token, tokens }) => {
-      const outcome = await this.#decide(call, commitCommand(token, tokens), token)
-      if (outcome.kind === 'committed' && outcome.isOwn) this.counters.commits++
-      return outcome
-    })
+  /** Decides a call that holds all its locks. */
+  async commit(call: AtomicCall, { token, tokens }: Locks): Promise<CallOutcome> {
+    const outcome = await this.#decide(call, commitCommand(token, tokens), token)
+    if (outcome.kind === 'committed' && outcome.isOwn) this.counters.commits++
+    return outcome
   }
 
   /** Proves the checks of a call that writes nothing by locking its keys, and runs `readAll` meanwhile. */
@@ -288,16 +297,20 @@ export class AtomicWrites {
     call: AtomicCall,
     readAll?: (holdsLocks: true) => Promise<unknown>
   ): Promise<CallOutcome> {
-    return this.#withLocks(call, 'later', async ({ token }) => {
+    return this.withLocks(call, 'later', async (locks) => {
       await readAll?.(true)
-      // Rule 13: a waiter may have aborted the transaction, and a write may then have changed a key that it had locked.
-      const standing = standingOf(await this.#step(call, call.anchor.key, askCommand(token, false)))
-      return standing?.isPending ? proven : { kind: 'conflict', place: 0 }
+      return this.confirmReads(call, locks)
     })
   }
 
+  /** Rule 13: a waiter may have aborted the transaction, and a write may then have changed a key that it had locked. */
+  async confirmReads(call: AtomicCall, { token }: Locks): Promise<CallOutcome> {
+    const standing = standingOf(await this.step(call, call.anchor.key, askCommand(token, false)))
+    return standing?.isPending ? proven : { kind: 'conflict', place: 0 }
+  }
+
   /** Locks the anchor, then the other keys, and calls `decide`. The keys are released in the background, and applied after an own commit. */
-  async #withLocks(
+  async withLocks(
     call: AtomicCall,
     turn: Turn,
     decide: (locks: Locks) => Promise<CallOutcome>
@@ -318,7 +331,7 @@ export class AtomicWrites {
         next: nextOf(part, sinceMs)
       }
       try {
-        const reply = await this.#step(
+        const reply = await this.step(
           call,
           key,
           lockCommand(kind, intent, conditions, write?.ttlMs ?? 0)
@@ -334,7 +347,8 @@ export class AtomicWrites {
       }
     }
     // A repeated lock derives its time from the anchor's expiry, so an anchor that keeps its expiry cannot tell the time.
-    const isTimed = !anchor.write?.keptExpiryMs && others.some(({ write }) => write?.ttlMs)
+    const isTimed =
+      call.isTimed || (!anchor.write?.expiresAtMs && others.some(({ write }) => write?.ttlMs))
     let token: bigint | CommitFailure | null = null
     let applied: readonly bigint[] | null = null
     try {
@@ -347,7 +361,7 @@ export class AtomicWrites {
         lock(part, place, kind, transaction)
       )
       if (!Array.isArray(tokens)) return tokens
-      const outcome = await decide({ token, tokens })
+      const outcome = await decide({ token, tokens, sinceMs })
       if (outcome.kind === 'committed' && outcome.isOwn) applied = tokens
       return outcome
     } finally {
@@ -368,17 +382,14 @@ export class AtomicWrites {
     const namesEtags = call.parts.every(({ conditions }) => oneEtag.test(conditions?.ifMatch ?? ''))
     return namesEtags
       ? proven
-      : this.#secondPass(
+      : this.secondPass(
           call,
           first.map(({ revision }) => revision)
         )
   }
 
   /** Rule 12: keys that still have the revisions of a first pass all had them between the two passes. */
-  async #secondPass(
-    call: AtomicCall,
-    first: readonly (bigint | undefined)[]
-  ): Promise<CallOutcome> {
+  async secondPass(call: AtomicCall, first: readonly (bigint | undefined)[]): Promise<CallOutcome> {
     if (first.length === 1) return proven
     const changed = (await this.#checkAll(call)).findIndex(
       ({ revision }, i) => revision !== first[i]
@@ -388,7 +399,7 @@ export class AtomicWrites {
 
   #checkAll(call: AtomicCall): Promise<CommandReply[]> {
     return Promise.all(
-      call.parts.map(({ key, conditions }) => this.#step(call, key, checkCommand(conditions)))
+      call.parts.map(({ key, conditions }) => this.step(call, key, checkCommand(conditions)))
     )
   }
 
@@ -400,7 +411,7 @@ export class AtomicWrites {
   }
 
   /** Runs a step before the decision. However it fails, this attempt has no effect. */
-  #step({ request }: AtomicCall, key: ObjectKey, command: Command): Promise<CommandReply> {
+  step({ request }: AtomicCall, key: ObjectKey, command: Command): Promise<CommandReply> {
     return this.#commands.run(key, command, request).catch((thrown) => {
       const error = AnnealError.from(thrown)
       if (error.details['applied'] !== 'unknown')
@@ -414,7 +425,7 @@ export class AtomicWrites {
     if (!write) return { key, conditions, write }
     if (write.keepsExpiry && !oneEtag.test(conditions?.ifMatch ?? ''))
       throw badBody('a put with keepTtl needs the ETag of its key in ifMatch: read the key first')
-    const ttlSeconds = write.ttlSeconds ?? this.#context.cluster.propertiesOf(bucket).ttlSeconds
+    const ttlSeconds = write.ttlSeconds ?? this.context.cluster.propertiesOf(bucket).ttlSeconds
     return { key, conditions, write: { ...write, ttlMs: Math.ceil(1000 * (ttlSeconds ?? 0)) } }
   }
 }
@@ -458,9 +469,9 @@ async function lockOthers(
 /** Returns what a key gets at the commit. With a `sinceMs` of 0, the key's proposer sets the expiry. */
 function nextOf({ write }: KeyPart, sinceMs: number): Intent['next'] {
   if (!write) return write
-  const expiresAtMs =
-    write.keptExpiryMs ?? (sinceMs > 0 && write.ttlMs > 0 ? sinceMs + write.ttlMs : 0)
-  return { bytes: write.value, contentType: write.contentType, meta: [], expiresAtMs }
+  const { value: bytes, contentType, ttlMs, meta = null } = write
+  const expiresAtMs = write.expiresAtMs ?? (sinceMs > 0 && ttlMs > 0 ? sinceMs + ttlMs : 0)
+  return { bytes, contentType, meta, expiresAtMs }
 }
 
 /** A checksum of what the client has asked for, which shows that an id was used for another call. */

@@ -105,8 +105,11 @@ function encodePart({ key, conditions, write }: KeyPart): EncodedPart {
     ifNoneMatch: conditions?.ifNoneMatch ?? '',
     isPut: Boolean(write),
     isDelete: write === null,
-    ...(write ?? { value: noBytes, contentType: '', ttlMs: 0 }),
-    keepsExpiry: write?.keepsExpiry === true
+    value: write?.value ?? noBytes,
+    contentType: write?.contentType ?? '',
+    ttlMs: write?.ttlMs ?? 0,
+    keepsExpiry: write?.keepsExpiry === true,
+    clearsMeta: write?.meta !== undefined
   }
 }
 
@@ -118,6 +121,7 @@ function decodePart(bucket: Uint8Array, part: EncodedPart): KeyPart {
     key: keyOf(bucket, part.key),
     conditions: ifMatch || ifNoneMatch ? conditions : undefined
   }
-  if (isPut) return { ...check, write: { value, contentType, ttlMs, keepsExpiry } }
+  const meta = part.clearsMeta ? [] : undefined
+  if (isPut) return { ...check, write: { value, contentType, ttlMs, keepsExpiry, meta } }
   return isDelete ? { ...check, write: null } : check
 }

@@ -19,10 +19,15 @@ export interface Intent {
   /** On the anchor: the tokens of the other keys once the transaction has committed, and null before. */
   readonly committed: readonly bigint[] | null
   /** The new value, null for a delete, and undefined for a key that is only checked. */
-  readonly next: Value | null | undefined
+  readonly next: NextValue | null | undefined
 }
 
-const writeKinds = { none: 0, delete: 1, put: 2 }
+interface NextValue extends Omit<Value, 'meta'> {
+  /** With null, the key keeps its metadata. */
+  readonly meta: Value['meta'] | null
+}
+
+const writeKinds = { none: 0, delete: 1, put: 2, putWithMeta: 3 }
 
 export function encodeIntent(intent: Intent): Buffer {
   const { attempt, anchor, transaction, token, others, committed, next } = intent
@@ -32,7 +37,11 @@ export function encodeIntent(intent: Intent): Buffer {
   writer.uint8(Number(committed !== null))
   if (committed !== null) writeTokens(writer, committed)
   if (!next) return writer.uint8(next === null ? writeKinds.delete : writeKinds.none).finish()
-  writer.uint8(writeKinds.put).varint(next.expiresAtMs).string(next.contentType)
+  const { expiresAtMs, contentType, meta } = next
+  writer.uint8(meta === null ? writeKinds.put : writeKinds.putWithMeta)
+  writer.varint(expiresAtMs).string(contentType)
+  if (meta !== null) writer.varint(meta.length)
+  for (const [name, text] of meta ?? []) writer.string(name).string(text)
   return writer.bytes(next.bytes).finish()
 }
 
@@ -45,11 +54,13 @@ export function decodeIntent(encoded: Uint8Array | ByteReader): Intent {
   const committed = reader.uint8() === 1 ? readTokens(reader) : null
   const lock = { attempt, anchor, transaction, token, others, committed }
   const kind = reader.uint8()
-  if (kind !== writeKinds.put)
+  if (kind !== writeKinds.put && kind !== writeKinds.putWithMeta)
     return { ...lock, next: kind === writeKinds.delete ? null : undefined }
   const [expiresAtMs, contentType] = [reader.varint(), reader.string()]
+  const meta =
+    kind === writeKinds.put ? null : reader.list(() => [reader.string(), reader.string()] as const)
   const bytes = reader.bytes(reader.remaining)
-  return { ...lock, next: { bytes, contentType, meta: [], expiresAtMs } }
+  return { ...lock, next: { bytes, contentType, meta, expiresAtMs } }
 }
 
 export function writeToken(writer: ByteWriter, token: bigint): ByteWriter {

@@ -90,6 +90,20 @@ const lock: ChangeFunction = {
   }
 }
 
+/** Gives a pending lock its new value (rule 14). The argument is an intent, of which only the token and that value count. */
+const stage: ChangeFunction = {
+  name: 'atomic stage',
+  isReadOnly: false,
+  isIdempotent: true,
+  passes: always,
+  apply(_current, argument, { intent: held }) {
+    const { token, next } = decodeIntent(argument)
+    const intent = intentOf(held, token)
+    if (intent?.committed !== null) return { result: Buffer.of(0) }
+    return { intent: encodeIntent({ ...intent, next }), result: Buffer.of(1) }
+  }
+}
+
 /** Commits a pending transaction (rule 3). Its receipt is that of the whole call (rule 5). */
 const commit: ChangeFunction = {
   name: 'atomic commit',
@@ -148,8 +162,7 @@ const release: ChangeFunction = {
     const intent = held && decodeIntent(held)
     if (intent?.transaction !== transaction || !equalBytes(intent.anchor, anchor)) return {}
     const wanted = readToken(reader) === intent.token ? intent.next : undefined
-    // An atomic write cannot name metadata, so the key keeps what it has.
-    const next = wanted && { ...wanted, meta: current?.meta ?? [] }
+    const next = wanted && { ...wanted, meta: wanted.meta ?? current?.meta ?? [] }
     const result = Buffer.of(1)
     return next === undefined ? { intent: null, result } : { intent: null, next, result }
   }
@@ -158,6 +171,7 @@ const release: ChangeFunction = {
 export const atomicSteps: readonly ChangeFunction[] = [
   check,
   lock,
+  stage,
   commit,
   fail,
   ask,
@@ -207,6 +221,12 @@ export function timeOfLock({ result }: CommandReply): number {
   return reader.varint()
 }
 
+/** Its reply `holds` unless the lock with this token is gone. */
+export function stageCommand(token: bigint, next: Intent['next']): Command {
+  const unused = { attempt: noBytes, anchor: noBytes, transaction: noToken, others: [] }
+  return { change: stage, argument: encodeIntent({ ...unused, token, committed: null, next }) }
+}
+
 /** `tokens` are those of the other keys. */
 export function commitCommand(transaction: bigint, tokens: readonly bigint[]): Command {
   const writer = writeTokens(writeToken(new ByteWriter(), transaction), tokens)
@@ -243,7 +263,7 @@ export function releaseCommand(anchor: Uint8Array, transaction: bigint, token: b
   return { change: release, argument: writer.finish() }
 }
 
-/** Returns the anchor's own intent if it is that of this transaction. No other intent of the key has that token. */
+/** Returns the key's intent if it has this token, which no other intent of the key has. On an anchor, the token names the transaction. */
 function intentOf(held: Uint8Array | null, transaction: bigint): Intent | null {
   const intent = held && decodeIntent(held)
   return intent?.token === transaction ? intent : null

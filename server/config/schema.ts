@@ -398,8 +398,8 @@ export const configSchema = {
     ),
     multiAcrossKeys: setting(
       oneOf('allow', 'refuse'),
-      'allow',
-      'What happens to a `MULTI` that uses several keys, and so is not atomic. Some libraries for sessions need `allow`.'
+      'refuse',
+      'What happens to a `MULTI` or `MSET` that cannot be atomic, because it has more than 16 keys or keys of several databases. With `allow`, it runs as a batch in which each key succeeds or fails on its own.'
     )
   },
   storage: {

@@ -3,6 +3,7 @@
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import type { ConsistentBucketsApi, RedisApi } from '../api/redis-api.ts'
+import { ComputedWrite } from '../atomic/computed-write.ts'
 import { changeBucket, flushBuckets } from '../data/change-bucket.ts'
 import { lackingIn } from '../status/assess/replicas.ts'
 import type { Node } from './node.ts'
@@ -39,6 +40,8 @@ function consistentBucketsOf(node: Node): ConsistentBucketsApi {
       data.acrossGenerations(bucket, access, request, attempt),
     run: (bucket, key, command, request) =>
       commands.run(keyOf(data.checkBucket(bucket), key), command, request),
+    compute: (bucket, computation, request) =>
+      new ComputedWrite(node.atomic, data.checkBucket(bucket), computation, request).run(),
     async listKeys(bucket, { prefix, after, limit, trace }) {
       const whole = keysWithPrefix(data.checkBucket(bucket), prefix)
       const isFirstPage = after === null || after.compare(whole.start) < 0

@@ -6,10 +6,16 @@ import type { Count } from '../../storage/counts/count-table.ts'
 import { type BucketType, bucketDropped } from '../../storage/rows/stored-bucket.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
 import type { ConsistentBucketsApi, CountingReplicas } from '../api/redis-api.ts'
+import {
+  type Computation,
+  type Computed,
+  type LackOfRoom,
+  unwrittenKey
+} from '../atomic/computed-write.ts'
 import { type Grant, hasRole } from '../cluster/access/permissions.ts'
 import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
 import { bucketOf, databaseBuckets } from '../cluster/buckets/database-buckets.ts'
-import { type Command, type CommandReply, notApplied } from '../paxos/command.ts'
+import { type Command, type CommandReply, type Effect, notApplied } from '../paxos/command.ts'
 import { ownRequest, type RequestRecord } from '../process/request-record.ts'
 
 /** A range of names that includes all those buckets. A colon follows the digits in ASCII. */
@@ -92,6 +98,26 @@ export class Databases {
       access: 'write',
       run: () => this.#buckets.run(bucket, storedKeyOf(key), command, request),
       runIfMissing: () => this.#readMissing(storedKeyOf(key), command)
+    })
+  }
+
+  /** Reads and writes several keys at one instant. Errors: those of `run` and `ComputedWrite.run`. */
+  compute(
+    client: Client,
+    database: number,
+    computation: Computation,
+    request: RequestRecord
+  ): Promise<Pick<Computed, 'result'> | LackOfRoom> {
+    const bucket = bucketOf(database)
+    return this.#inBucket(client, bucket, request, {
+      access: 'write',
+      run: () => this.#buckets.compute(bucket, computation, request),
+      runIfMissing: async () => {
+        const found = computation.keys.map(() => unwrittenKey)
+        const computed = await computation.compute(found, Math.floor(this.#environment.clock.now()))
+        if ('nexts' in computed) computed.nexts.forEach(refuseFirstWrite)
+        return computed
+      }
     })
   }
 
@@ -191,11 +217,7 @@ export class Databases {
       newToken: () => 0n
     }
     const { next, result = noBytes } = await change.apply(null, argument, circumstances)
-    // The connection may have changed to a read token since it queued the command.
-    if (next !== undefined)
-      throw new AnnealError('forbidden', 'a read token cannot create a database', {
-        applied: false
-      })
+    refuseFirstWrite(next)
     return {
       result,
       revision: 0n,
@@ -232,6 +254,12 @@ export class Databases {
       throw hasOtherKeys ? wrongType(bucket, type) : notApplied(thrown)
     }
   }
+}
+
+/** The connection may have changed to a read token since it queued a command that writes. */
+function refuseFirstWrite(next: Effect['next']): void {
+  if (next !== undefined)
+    throw new AnnealError('forbidden', 'a read token cannot create a database', { applied: false })
 }
 
 function wrongType(bucket: string, type: BucketType): AnnealError {

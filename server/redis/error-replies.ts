@@ -51,5 +51,6 @@ export function reportFailure(
   // Client libraries know Valkey's prefix for a full server.
   if (code === 'quota_exceeded') return error(`OOM ${text}`)
   if (code === 'unauthenticated') return error(`NOAUTH ${text}`)
-  return error(`${status > 500 || code === 'rate_limited' ? 'NOTAPPLIED' : 'ERR'} ${text}`)
+  const isPassing = status > 500 || code === 'rate_limited' || code === 'conflict'
+  return error(`${isPassing ? 'NOTAPPLIED' : 'ERR'} ${text}`)
 }

@@ -65,7 +65,7 @@ export class RedisListener {
       anneal_redis_connections: ['Open connections of Redis clients', this.#sockets.size],
       anneal_redis_commands_total: ['Commands of Redis clients', counters.commands],
       anneal_redis_transactions_across_keys_total: [
-        'Redis transactions that used several keys, and so were not atomic',
+        'Redis transactions and MSETs that ran as batches, and so were not atomic',
         node.transactionsAcrossKeys()
       ]
     }))

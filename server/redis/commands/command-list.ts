@@ -5,11 +5,12 @@ import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError } from '../../../core/errors.ts'
 import { receiptsBytesMax, valueBytesCeiling } from '../../../core/limits.ts'
 import { increaseCount } from '../../../core/maps.ts'
+import type { FoundKey } from '../../atomic/computed-write.ts'
 import type { QuotaName } from '../../cluster/buckets/bucket-record.ts'
 import { quotaExceeded } from '../../data/quotas.ts'
 import type { ChangeFunction, Command, Effect, Value } from '../../paxos/command.ts'
 import { redisWordsMax } from '../limits.ts'
-import { encodeReply, error, type Protocol } from '../reply.ts'
+import { encodeReply, error, type Protocol, type Reply } from '../reply.ts'
 import type { ScriptSender } from '../scripts/script-job.ts'
 import { scriptRunner } from '../scripts/script-runner.ts'
 import { execute } from './key-command.ts'
@@ -122,6 +123,28 @@ export function listCommand(
   return { change, argument: writer.finish() }
 }
 
+/** Runs a list on this node, on a key that it has read. Errors: those of `listCommand`'s change function. */
+export function runListHere(
+  commands: readonly (readonly string[])[],
+  options: CommandListOptions,
+  { value, revision }: FoundKey,
+  nowMs: number
+): Promise<Effect> {
+  return listRunner('write')(value, listCommand(commands, options).argument, { nowMs, revision })
+}
+
+/** Joins the results of lists that have all run, as if they had been one list. */
+export function joinedResult(results: readonly Uint8Array[]): Buffer {
+  const kind = results.some(hadSlowScripts) ? resultKind.repliesOfSlowScripts : resultKind.replies
+  return Buffer.concat([Buffer.of(kind), ...results.map((result) => result.subarray(1))])
+}
+
+/** Returns the result of a list that has one reply. */
+export function resultOfReply(reply: Reply, protocol: Protocol): Buffer {
+  const writer = new ByteWriter().uint8(resultKind.replies)
+  return writer.lengthPrefixed(encodeReply(reply, protocol)).finish()
+}
+
 /** Returns the size of replies that were over `replyBytesMax`, or null if they were not. */
 export function neededReplyBytes(result: Uint8Array): number | null {
   return result[0] === resultKind.repliesTooLarge ? new ByteReader(result, 1).varint() : null
@@ -181,8 +204,12 @@ function readHeader(reader: ByteReader): ListHeader {
 }
 
 /** Returns the function that runs a list on the proposer. With `read`, it refuses a command that writes. */
-function listRunner(access: 'read' | 'write'): ChangeFunction['apply'] {
-  return async (current, argument, { nowMs, revision }) => {
+function listRunner(access: 'read' | 'write') {
+  return async (
+    current: Value | null,
+    argument: Uint8Array,
+    { nowMs, revision }: { readonly nowMs: number; readonly revision: bigint }
+  ): Promise<Effect> => {
     const reader = new ByteReader(argument)
     const header = readHeader(reader)
     const { watchedRevision, sender } = header

@@ -1,6 +1,6 @@
 export const referencePage = 'docs/reference/redis.md'
 export const needsSeveralKeys =
-  'it needs several keys at once, and Anneal is atomic on one key (keep the data in one key, or send a command for each key)'
+  'it needs several keys at once (keep the data in one key, or send a command for each key in one MULTI)'
 export const hasNoMessaging =
   'Anneal has no publish and subscribe (watch a bucket over HTTP instead)'
 

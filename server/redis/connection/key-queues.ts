@@ -2,6 +2,7 @@ import { assert } from '../../../core/assert.ts'
 import { AnnealError, notReady } from '../../../core/errors.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { getOrCreate } from '../../../core/maps.ts'
+import type { Computed, LackOfRoom } from '../../atomic/computed-write.ts'
 import { bucketOf } from '../../cluster/buckets/database-buckets.ts'
 import type { Ticket } from '../../gateway/admission-ticket.ts'
 import { costOfBytes, slowScriptCost } from '../../gateway/token-rates.ts'
@@ -13,6 +14,7 @@ import {
   neededReplyBytes,
   repliesOf
 } from '../commands/command-list.ts'
+import { type KeyCommands, renameOf, transactionOf } from '../commands/computations.ts'
 import { isScript } from '../commands/table.ts'
 import type { Databases } from '../databases.ts'
 import { replyTooLarge } from '../error-replies.ts'
@@ -23,17 +25,17 @@ import type { Session } from '../session.ts'
 import type { ReplyQueue, ReplySlot } from './reply-queue.ts'
 import { bytesOfWords } from './request-parser.ts'
 
-/** One command on a key, or the commands of a transaction on that key. */
+/** One command or one transaction. It takes effect at one instant. */
 export interface KeyWork {
+  /** `rename` moves the value of the first part to the second. */
+  readonly kind: 'command' | 'transaction' | 'rename'
   readonly database: number
-  readonly key: string
-  readonly commands: readonly (readonly string[])[]
+  /** One for each key. Only a transaction or a rename has several. */
+  readonly parts: readonly KeyCommands[]
   readonly isReadOnly: boolean
-  /** Null for a command outside a transaction. */
-  readonly transaction: { readonly watchedRevision: bigint | undefined } | null
 }
 
-/** The reply to each command of a `KeyWork`, or null if the watched key has changed and nothing has run. */
+/** The reply to each command of a `KeyWork` in the order of its parts, or null if the watched key has changed and nothing has run. */
 export type KeyReplies = readonly EncodedReply[] | null
 
 interface KeyQueuesOptions {
@@ -49,6 +51,8 @@ interface KeyQueuesOptions {
 interface Job {
   readonly outcome: PromiseWithResolvers<KeyReplies>
   readonly work: KeyWork
+  /** One for each key of the work. */
+  readonly queues: readonly Queue[]
   readonly slot: ReplySlot
   readonly protocol: Protocol
   /** Null if the work has no script. */
@@ -64,9 +68,8 @@ interface Queue {
   jobsMax: number
 }
 
-/** The first jobs of a queue, which run in one round. */
+/** The first jobs of a queue, which run in one round, or one job that is the first of several queues. */
 interface List {
-  readonly queue: Queue
   readonly first: Job
   readonly jobs: readonly Job[]
   readonly bytes: number
@@ -76,24 +79,24 @@ interface List {
 }
 
 /**
- * The most bytes of replies that a list may have without reserving memory. A list with larger replies has no effect, and
+ * The most bytes of replies that a list may have for each key without reserving memory. A list with larger replies has no effect, and
  * runs again with a reservation.
  */
 const smallReplyBytes = 32 * 1024
 const batchBytesMax = 256 * 1024
-const batchListsMax = 32
-/** The most lists that run at once. Each round holds the value of its key, whose size this node cannot know beforehand. */
-const runningListsMax = 64
+const batchKeysMax = 32
+/** The most keys whose lists run at once. Each round holds the value of its key, whose size this node cannot know beforehand. */
+const runningKeysMax = 64
 const scriptWindowMax = 64
 const runningBytesMax = 1024 * 1024
 const listJobsMax = 512
 
 /**
  * Runs the commands of one connection. Concurrent rounds have no order, so each key has one list of commands in flight,
- * and its later commands wait. The lists that start together pass the gateway as one batch.
+ * and its later commands wait. Work on several keys waits until it is the first on each of them. The lists that start together pass the gateway as one batch.
  */
 export class KeyQueues {
-  /** The number of jobs that have no reply yet. */
+  /** The number of keys in the jobs that have no reply yet. */
   length = 0
   readonly #options: KeyQueuesOptions
   readonly #queues = new Map<string, Queue>()
@@ -106,7 +109,7 @@ export class KeyQueues {
   readonly #waitingForMemory = new Map<ReplySlot, List[]>()
   /** The queues that wait for one of the running lists with scripts to end. */
   readonly #waitingForScripts: Queue[] = []
-  #runningLists = 0
+  #runningKeys = 0
   #runningScriptLists = 0
   #runningBytes = 0
   /**
@@ -120,27 +123,27 @@ export class KeyQueues {
     this.#options = options
   }
 
-  /** Runs work after the earlier work on its key. Errors: AnnealError with the detail `applied`. */
+  /** Runs work after the earlier work on its keys. Errors: AnnealError with the detail `applied`. */
   run(work: KeyWork, slot: ReplySlot): Promise<KeyReplies> {
     const { session, databases } = this.#options
-    databases.observeKey(work.isReadOnly ? 'read' : 'write', work.database, work.key)
-    const id = `${work.database} ${work.key}`
-    const queue = this.#queues.get(id) ?? { id, jobs: [], jobsMax: listJobsMax }
-    if (queue.jobs.length === 0) {
-      this.#queues.set(id, queue)
-      this.#ready.add(queue)
-      this.wake()
-    }
+    const queues = work.parts.map(({ key }) => {
+      databases.observeKey(work.isReadOnly ? 'read' : 'write', work.database, key)
+      const id = `${work.database} ${key}`
+      return getOrCreate(this.#queues, id, () => ({ id, jobs: [], jobsMax: listJobsMax }))
+    })
+    const commands = commandsOf(work)
     const job: Job = {
       outcome: Promise.withResolvers(),
       work,
+      queues,
       slot,
       protocol: session.protocol,
-      sender: work.commands.some(isScript) ? session.scriptSender : null,
-      bytes: sumOf(work.commands, bytesOfWords)
+      sender: commands.some(isScript) ? session.scriptSender : null,
+      bytes: sumOf(commands, bytesOfWords)
     }
-    queue.jobs.push(job)
-    this.length++
+    for (const queue of queues) if (queue.jobs.push(job) === 1) this.#ready.add(queue)
+    this.length += queues.length
+    this.wake()
     return job.outcome.promise
   }
 
@@ -160,13 +163,13 @@ export class KeyQueues {
   }
 
   get #hasRoomForBatch(): boolean {
-    return this.#runningLists < runningListsMax && this.#runningBytes < runningBytesMax
+    return this.#runningKeys < runningKeysMax && this.#runningBytes < runningBytesMax
   }
 
   /** Starts one of the lists that wait for memory, if no other list runs and the client reads its replies. */
   #startListWithLargeReplies(): void {
     const { first, isBackedUp } = this.#options.replies
-    if (first === undefined || isBackedUp || this.#runningLists > 0) return
+    if (first === undefined || isBackedUp || this.#runningKeys > 0) return
     const lists = this.#waitingForMemory.get(first)
     if (lists === undefined) return
     const list = lists.pop()
@@ -179,10 +182,13 @@ export class KeyQueues {
   #takeBatch(): List[] {
     const lists: List[] = []
     let bytes = 0
+    let keys = 0
     let scriptLists = this.#runningScriptLists
     for (const queue of this.#ready) {
       const list = nextListOf(queue)
       this.#ready.delete(queue)
+      if (list === null) continue
+      for (const other of list.first.queues) this.#ready.delete(other)
       if (list.sender !== null) {
         if (scriptLists >= this.#scriptWindow) {
           this.#waitingForScripts.push(queue)
@@ -192,7 +198,8 @@ export class KeyQueues {
       }
       lists.push(list)
       bytes += list.bytes
-      if (lists.length === batchListsMax || bytes >= batchBytesMax) break
+      keys += keyCountOf(list)
+      if (keys >= batchKeysMax || bytes >= batchBytesMax) break
     }
     return lists
   }
@@ -205,7 +212,8 @@ export class KeyQueues {
     const ticket = session.ticket(isReadOnly ? 'redisRead' : 'redisWrite')
     const memory = session.memory.part()
     const scriptLists = lists.filter(({ sender }) => sender !== null).length
-    this.#runningLists += lists.length
+    const keys = sumOf(lists, keyCountOf)
+    this.#runningKeys += keys
     this.#runningScriptLists += scriptLists
     this.#runningBytes += bytes
     try {
@@ -213,7 +221,7 @@ export class KeyQueues {
       if (starting !== null) await starting
       ticket.checkReady()
       // A pipeline is held back instead, because its connection reads no further.
-      const overload = this.length === 1 ? ticket.checkQueue() : null
+      const overload = this.length === keys && lists.length === 1 ? ticket.checkQueue() : null
       if (overload !== null)
         throw new AnnealError(overload.code, overload.message, overload.details)
       // After the client has disconnected, its pipeline could otherwise read gigabytes or run scripts for minutes in vain.
@@ -232,7 +240,7 @@ export class KeyQueues {
       ticket.finish(error.status)
     }
     memory.release()
-    this.#runningLists -= lists.length
+    this.#runningKeys -= keys
     this.#runningScriptLists -= scriptLists
     this.#runningBytes -= bytes
     const room = Math.max(0, this.#scriptWindow - this.#runningScriptLists)
@@ -240,25 +248,20 @@ export class KeyQueues {
     this.wake()
   }
 
-  /** Runs one list on its key, and settles its jobs. Resolves with the outcome as an HTTP status, for the metrics. */
+  /** Runs one list, and settles its jobs. Resolves with the outcome as an HTTP status, for the metrics. */
   async #runList(list: List, ticket: Ticket): Promise<number> {
-    const { session, databases, limits } = this.#options
-    const { work, protocol, slot } = list.first
+    const { limits } = this.#options
+    const { work, slot } = list.first
     ticket.noteBucket(bucketOf(work.database))
     try {
       if (Math.max(list.bytes, slot.replyBytes + list.replyBytesMax) > limits.replyBytesMax)
         throw replyTooLarge(limits.replyBytesMax)
-      const commands = list.jobs.flatMap((job) => job.work.commands)
-      const command = listCommand(commands, {
-        protocol,
-        valueBytesMax: limits.valueBytesMax,
-        replyBytesMax: list.replyBytesMax,
-        sender: list.sender ?? session.scriptSender,
-        isTransaction: work.transaction !== null,
-        watchedRevision: work.transaction?.watchedRevision,
-        reachedQuota: isReadOnlyList(list) ? null : databases.noteWrite(work.database)
-      })
-      const { result } = await databases.run(session, work.database, work.key, command, ticket)
+      const outcome = await this.#send(list, ticket)
+      if ('neededBytes' in outcome) {
+        this.#repeatWithRoom(list, outcome.neededBytes)
+        return 200
+      }
+      const { result } = outcome
       if (list.sender !== null) this.#adaptScriptWindow(result)
       ticket.addCost(costOfBytes(result.length) + (hadSlowScripts(result) ? slowScriptCost : 0))
       const neededBytes = neededReplyBytes(result)
@@ -270,6 +273,30 @@ export class KeyQueues {
       this.#fail(list, error)
       return error.status
     }
+  }
+
+  /** Gives a list to the proposer of its key, or to the atomic layer if it has several. */
+  #send(list: List, ticket: Ticket): Promise<Pick<Computed, 'result'> | LackOfRoom> {
+    const { session, databases, limits } = this.#options
+    const { kind, database, parts } = list.first.work
+    const [part, other] = parts
+    assert(part !== undefined, 'work has a key')
+    const options = {
+      protocol: list.first.protocol,
+      valueBytesMax: limits.valueBytesMax,
+      replyBytesMax: list.replyBytesMax,
+      sender: list.sender ?? session.scriptSender,
+      isTransaction: kind !== 'command',
+      watchedRevision: part.watchedRevision,
+      reachedQuota: isReadOnlyList(list) ? null : databases.noteWrite(database)
+    }
+    if (other === undefined) {
+      const commands = list.jobs.flatMap(({ work }) => commandsOf(work))
+      return databases.run(session, database, part.key, listCommand(commands, options), ticket)
+    }
+    const computation =
+      kind === 'rename' ? renameOf(part.key, other.key, options) : transactionOf(parts, options)
+    return databases.compute(session, database, computation, ticket)
   }
 
   #adaptScriptWindow(result: Uint8Array): void {
@@ -290,52 +317,70 @@ export class KeyQueues {
   }
 
   /** Resolves the jobs that have a reply. A list may have stopped early, and its other jobs then stay in the queue. */
-  #answer({ queue, first, jobs }: List, encoded: readonly Buffer[] | null): void {
+  #answer({ first, jobs }: List, encoded: readonly Buffer[] | null): void {
     const replies = encoded?.map((bytes) => new EncodedReply(bytes)) ?? null
-    if (replies === null || first.work.transaction !== null) this.#resolveFirstJob(queue, replies)
+    if (replies === null || first.work.kind !== 'command') this.#resolve(first, replies)
     else {
-      for (const reply of replies) this.#resolveFirstJob(queue, [reply])
+      for (const [i, job] of jobs.slice(0, replies.length).entries())
+        this.#resolve(job, replies.slice(i, i + 1))
       const hasStoppedEarly = replies.length < jobs.length
-      queue.jobsMax = Math.min(listJobsMax, 2 * (hasStoppedEarly ? replies.length : queue.jobsMax))
+      for (const queue of first.queues)
+        queue.jobsMax = Math.min(
+          listJobsMax,
+          2 * (hasStoppedEarly ? replies.length : queue.jobsMax)
+        )
     }
-    if (queue.jobs.length === 0) this.#queues.delete(queue.id)
-    else this.#ready.add(queue)
     this.wake()
   }
 
-  #resolveFirstJob(queue: Queue, replies: KeyReplies): void {
-    const job = queue.jobs.shift()
-    if (job === undefined) return
-    this.length--
+  #resolve(job: Job, replies: KeyReplies): void {
+    this.#remove(job)
     for (const { bytes } of replies ?? []) this.#options.replies.grow(job.slot, bytes.length)
     job.outcome.resolve(replies)
   }
 
   /**
-   * Rejects the jobs of a list, and also the later jobs of its key. Otherwise a command whose outcome is unknown could
+   * Rejects the jobs of a list, and also the later jobs of its keys. Otherwise a command whose outcome is unknown could
    * take effect after them.
    */
-  #fail({ queue, jobs, sender }: List, error: AnnealError): void {
+  #fail({ first, jobs, sender }: List, error: AnnealError): void {
     if (sender !== null) this.#scriptWindow = 1
     const message = `an earlier command on this key has failed (${error.code}), so this one was not sent; retry`
     const skipped = notReady(message, { applied: false })
-    for (const [i, { outcome }] of queue.jobs.entries())
-      outcome.reject(i < jobs.length ? error : skipped)
-    this.length -= queue.jobs.length
-    this.#queues.delete(queue.id)
+    for (const job of new Set(first.queues.flatMap((queue) => queue.jobs))) {
+      this.#remove(job)
+      job.outcome.reject(jobs.includes(job) ? error : skipped)
+    }
+  }
+
+  /** Takes a job out of its queues. Where it was the first, the next one may start. */
+  #remove(job: Job): void {
+    this.length -= job.queues.length
+    for (const queue of job.queues) {
+      const place = queue.jobs.indexOf(job)
+      queue.jobs.splice(place, 1)
+      if (queue.jobs.length === 0) {
+        this.#queues.delete(queue.id)
+        this.#ready.delete(queue)
+      } else if (place === 0) this.#ready.add(queue)
+    }
   }
 }
 
-/** Returns the first jobs of a queue that can share a round. A transaction always has a round of its own. */
-function nextListOf(queue: Queue): List {
+/**
+ * Returns the first jobs of a queue that can share a round. A transaction or a rename always runs by itself. Returns null if
+ * it waits for earlier work on another of its keys.
+ */
+function nextListOf(queue: Queue): List | null {
   const [first] = queue.jobs
   assert(first !== undefined, 'a queue has a job')
+  if (first.queues.some(({ jobs }) => jobs[0] !== first)) return null
   const jobs: Job[] = []
   let bytes = 0
   let sender = first.sender
   for (const job of queue.jobs) {
-    const hasTransaction = first.work.transaction !== null || job.work.transaction !== null
-    if (job !== first && (hasTransaction || bytes + job.bytes > batchBytesMax)) break
+    const areCommands = first.work.kind === 'command' && job.work.kind === 'command'
+    if (job !== first && (!areCommands || bytes + job.bytes > batchBytesMax)) break
     // The scripts of a list share one access token, and the client may have sent another between two scripts.
     sender ??= job.sender
     if (job.sender !== null && job.sender.token !== sender?.token) break
@@ -343,14 +388,22 @@ function nextListOf(queue: Queue): List {
     bytes += job.bytes
     if (jobs.length >= queue.jobsMax) break
   }
-  return { queue, first, jobs, bytes, replyBytesMax: smallReplyBytes, sender }
+  return { first, jobs, bytes, replyBytesMax: smallReplyBytes * first.queues.length, sender }
+}
+
+function commandsOf({ parts }: KeyWork): (readonly string[])[] {
+  return parts.flatMap(({ commands }) => commands)
+}
+
+function keyCountOf({ first }: List): number {
+  return first.queues.length
 }
 
 function isReadOnlyList({ jobs }: List): boolean {
   return jobs.every(({ work }) => work.isReadOnly)
 }
 
-/** The memory that a list reserves: its commands, and the part of its replies that exceeds `smallReplyBytes`. */
-function reservedBytesOf({ bytes, replyBytesMax }: List): number {
-  return bytes + replyBytesMax - smallReplyBytes
+/** The memory that a list reserves: its commands, and the part of its replies that exceeds `smallReplyBytes` for each key. */
+function reservedBytesOf(list: List): number {
+  return list.bytes + list.replyBytesMax - smallReplyBytes * keyCountOf(list)
 }

@@ -163,6 +163,7 @@ export class RedisConnection {
     const slot = this.#replies.add(command === 'tooLarge' ? 0 : bytesOfWords(command))
     const keys = this.#pipelinedKeys.hold(this.#input.hold.party)
     const call = new CommandCall(this.#session, this.#services, {
+      isTransaction: false,
       reserveKeys: (count) => this.#reserveKeys(keys, count),
       run: (work) => this.#keys.run(work, slot),
       keep: (bytes) => this.#replies.keep(slot, bytes),

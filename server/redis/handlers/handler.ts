@@ -32,8 +32,8 @@ export interface Handler {
   /** Returns the preparation of a command, or null if it needs none. */
   readonly preparation?: (call: CommandCall, args: readonly string[]) => Preparation | null
   /**
-   * `args` are the byte strings after the name. Unless the command runs alone, it must call `CommandCall.onKey` before it first
-   * waits, because that fixes its place in the order of the key. Errors: ReplyError, AnnealError.
+   * `args` are the byte strings after the name. Unless the command runs alone, it must start its work on keys before it first
+   * waits, because that fixes its place in the order of each key. Errors: ReplyError, AnnealError.
    */
   readonly run: (call: CommandCall, args: readonly string[]) => HandlerReply | Promise<HandlerReply>
 }
@@ -67,6 +67,8 @@ export function handlersOf(group: string, shared: Partial<Handler> = {}): Define
 
 /** A command's place in its pipeline. */
 interface Pipeline {
+  /** EXEC holds the work back, and runs it together with that of the other commands. */
+  readonly isTransaction: boolean
   /** See `KeyQueues.run`. */
   run(work: KeyWork): Promise<KeyReplies>
   /** Holds back the later commands until this one has its reply, and resolves when the earlier ones have theirs. */
@@ -96,13 +98,8 @@ export class CommandCall {
   async onKey(key: string, words: readonly string[]): Promise<EncodedReply> {
     const isReadOnly = isReadOnlyCommand(words)
     const { database } = this.session
-    const replies = await this.pipeline.run({
-      database,
-      key,
-      commands: [words],
-      isReadOnly,
-      transaction: null
-    })
+    const parts = [{ key, commands: [words] }]
+    const replies = await this.pipeline.run({ kind: 'command', database, parts, isReadOnly })
     assert(replies?.[0] !== undefined, 'a command has a reply')
     return replies[0]
   }

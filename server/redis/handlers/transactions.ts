@@ -1,16 +1,16 @@
-/** MULTI, EXEC and WATCH. The commands of a transaction that use the same key run in one round of that key. */
+/** MULTI, EXEC and WATCH. A transaction on one key runs in one round of that key, and one on several keys in the atomic layer. */
 
-import { assert } from '../../../core/assert.ts'
 import { checkInput } from '../../../core/errors.ts'
+import { atomicKeysMax } from '../../../core/limits.ts'
+import { getOrCreate } from '../../../core/maps.ts'
 import { readRevision } from '../commands/command-list.ts'
 import { fail } from '../commands/key-command.ts'
-import { needsSeveralKeys } from '../commands/refused.ts'
 import type { KeyReplies, KeyWork } from '../connection/key-queues.ts'
 import { bytesOfWords } from '../connection/request-parser.ts'
 import { refuseCommand, replyTooLarge } from '../error-replies.ts'
 import { type RedisLimits, redisKeysMax } from '../limits.ts'
 import { EncodedReply, nullArray, ok, type Reply, ReplyError, status } from '../reply.ts'
-import type { Session, Transaction } from '../session.ts'
+import type { Session, Transaction, WatchedKey } from '../session.ts'
 import {
   type CheckedCommand,
   CommandCall,
@@ -22,7 +22,7 @@ import {
 
 type FindHandler = (words: readonly string[]) => Handler
 
-/** A command of a transaction on one key, which waits for the key's round. */
+/** A command of a transaction on one key, which waits for the others. */
 interface HeldCommand {
   readonly work: KeyWork
   readonly outcome: PromiseWithResolvers<KeyReplies>
@@ -41,15 +41,18 @@ interface KeyInDatabase {
   readonly key: string
 }
 
+/** A key of a transaction, with its commands in their order. */
+interface HeldKey extends KeyInDatabase {
+  readonly watchedRevision: bigint | undefined
+  readonly held: HeldCommand[]
+}
+
 const define = handlersOf('transactions')
 /** The memory that EXEC needs for each command, beside its words. */
 const commandOverheadBytes = 256
 /** EXEC runs the commands without a key in one tick, and some of them have long replies. */
 const keylessCommandsMax = 100
-const refusedAfterWatch =
-  'after WATCH, a transaction may use only the watched key, because Anneal is atomic on one key'
-const refusedBySetting =
-  'this transaction uses several keys, so it would not be atomic, and redis.multiAcrossKeys is refuse'
+const watchesOneKey = 'a connection can watch only one key at a time'
 
 /** `find` looks up the queued commands. It is a parameter because its table contains these handlers. */
 export function transactionHandlers(find: FindHandler): Handler[] {
@@ -60,7 +63,7 @@ export function transactionHandlers(find: FindHandler): Handler[] {
       return ok
     }),
     define('exec', 1, (call) => execute(call, find), {
-      note: 'The commands on each key are atomic together, but different keys succeed or fail separately. After WATCH, all commands must use the watched key.'
+      note: `A transaction with more than ${atomicKeysMax} keys, or with keys of several databases, [is refused](#atomicity) by default, and always after WATCH.`
     }),
     define('discard', 1, ({ session }) => {
       if (session.transaction === null) fail('DISCARD without MULTI')
@@ -124,10 +127,10 @@ async function watch(
   const { database, watched: earlier } = session
   // The session stays marked as failed if any of the following steps throws.
   session.watched = 'failed'
-  if (others.some((other) => other !== key)) refuseCommand('watch', needsSeveralKeys)
+  if (others.some((other) => other !== key)) refuseCommand('watch', watchesOneKey)
   if (earlier === 'failed') fail('an earlier WATCH has failed: send UNWATCH first')
   if (earlier !== null) {
-    if (!isSameKey(earlier, { database, key })) refuseCommand('watch', needsSeveralKeys)
+    if (!isSameKey(earlier, { database, key })) refuseCommand('watch', watchesOneKey)
     session.watched = earlier
     return ok
   }
@@ -144,29 +147,28 @@ function isSameKey(a: KeyInDatabase, b: KeyInDatabase): boolean {
 
 /** Runs EXEC. It replies with a null array if the watched key has changed. */
 async function execute(call: CommandCall, find: FindHandler): Promise<HandlerReply> {
-  const { session, pipeline, services } = call
+  const { session, pipeline } = call
   const { transaction, watched, database, protocol } = session
   if (transaction === null) fail('EXEC without MULTI')
   session.endTransaction()
   if (transaction.isBroken || watched === 'failed')
     throw new ReplyError('EXECABORT Transaction discarded because of previous errors.')
   pipeline.keep(transaction.bytes)
-  const mayUseSeveralKeys =
-    watched === null && services.environment.config.redis.multiAcrossKeys === 'allow'
-  // SELECT and CLIENT SETNAME change the session before the keys are known, and are undone if the transaction does not run.
+  // SELECT and CLIENT SETNAME change the session before the keys are known, and are undone if the watched key has changed.
   // Later commands must not see the session in between.
-  if (!mayUseSeveralKeys) await pipeline.alone()
+  if (watched !== null) await pipeline.alone()
   const labels = { ...session.labels }
   const { replies, held } = startCommands(call, transaction, find)
-  const only = watched ?? held[0]?.work
-  const usesOtherKey = only !== undefined && !held.every(({ work }) => isSameKey(only, work))
-  let hasRun = watched === null && (mayUseSeveralKeys || !usesOtherKey)
+  const keys = byKey(held, watched)
+  const obstacle = obstacleToAtomicity(keys)
+  let hasRun = false
   try {
-    if (usesOtherKey && !mayUseSeveralKeys)
-      refuseCommand('exec', watched === null ? refusedBySetting : refusedAfterWatch)
-    if (usesOtherKey) services.node.noteTransactionAcrossKeys()
-    if (watched === null) await runByKey(call, held)
-    else hasRun = await runOnKey(call, watched, held, watched.revision)
+    if (obstacle !== null && watched !== null)
+      refuseCommand('exec', `${obstacle}, so it would not be atomic: split it`)
+    if (obstacle !== null) admitBatch(call, 'exec', obstacle)
+    hasRun = watched === null
+    if (obstacle !== null) await runAsBatch(call, keys)
+    else hasRun = await runAtomically(call, keys)
   } finally {
     if (!hasRun) {
       session.database = database
@@ -184,6 +186,7 @@ function startCommands(
 ): StartedCommands {
   const held: HeldCommand[] = []
   const holdingCall = new CommandCall(session, services, {
+    isTransaction: true,
     run: (work) => {
       const outcome = Promise.withResolvers<KeyReplies>()
       held.push({ work, outcome })
@@ -206,38 +209,62 @@ function startCommands(
   return { replies, held }
 }
 
-/**
- * Runs the held commands in one round for each key. If the transaction has only one key, a failure of its round fails
- * EXEC. Otherwise the failure becomes the reply of each command on that key.
- */
-async function runByKey(call: CommandCall, held: readonly HeldCommand[]): Promise<void> {
-  const byKey = Map.groupBy(held, ({ work }) => `${work.database} ${work.key}`)
-  const run = async (commands: readonly HeldCommand[]) => {
-    const [first] = commands
-    assert(first !== undefined, 'a group has a command')
-    try {
-      await runOnKey(call, first.work, commands)
-    } catch (thrown) {
-      if (byKey.size === 1) throw thrown
-      for (const { outcome } of commands) outcome.reject(thrown)
-    }
+/** Groups the held commands by their keys. A watched key is the first, even if no command uses it. */
+function byKey(held: readonly HeldCommand[], watched: WatchedKey | null): HeldKey[] {
+  const keys = new Map<string, HeldKey>()
+  const heldKey = (database: number, key: string, watchedRevision?: bigint) =>
+    getOrCreate(keys, `${database} ${key}`, () => ({ database, key, watchedRevision, held: [] }))
+  if (watched !== null) heldKey(watched.database, watched.key, watched.revision)
+  for (const command of held) {
+    const { database, parts } = command.work
+    for (const { key } of parts) heldKey(database, key).held.push(command)
   }
-  await Promise.all(byKey.values().map(run))
+  return [...keys.values()]
 }
 
-/** Runs held commands in one round of their key. Resolves with false if the key no longer has the watched revision. */
-async function runOnKey(
+/** Says why a transaction cannot run at one instant. Returns null if it can. */
+function obstacleToAtomicity(keys: readonly HeldKey[]): string | null {
+  if (keys.length > atomicKeysMax) return `the transaction has more than ${atomicKeysMax} keys`
+  const isOneDatabase = keys.every(({ database }) => database === keys[0]?.database)
+  return isOneDatabase ? null : 'the transaction has keys of several databases'
+}
+
+/** Counts a command that cannot be atomic, if the settings let it run as a batch. Errors: ReplyError. */
+export function admitBatch({ services }: CommandCall, name: string, obstacle: string): void {
+  if (services.environment.config.redis.multiAcrossKeys === 'refuse')
+    refuseCommand(
+      name,
+      `${obstacle}, so it would not be atomic, and nothing was changed. Split it, or set redis.multiAcrossKeys to allow if your library only means a batch`
+    )
+  services.node.noteTransactionAcrossKeys()
+}
+
+/** Runs the commands of each key by themselves. The failure of a key becomes the reply of each command on it. */
+async function runAsBatch(call: CommandCall, keys: readonly HeldKey[]): Promise<void> {
+  const run = (key: HeldKey) =>
+    runAtomically(call, [key]).catch((thrown) => {
+      for (const { outcome } of key.held) outcome.reject(thrown)
+    })
+  await Promise.all(keys.map(run))
+}
+
+/** Runs the commands on keys of one database at one instant. Resolves with false if a key no longer has its watched revision. */
+async function runAtomically(
   { pipeline }: CommandCall,
-  { database, key }: KeyInDatabase,
-  held: readonly HeldCommand[],
-  watchedRevision?: bigint
+  keys: readonly HeldKey[]
 ): Promise<boolean> {
+  const [first] = keys
+  if (first === undefined) return true
+  const held = keys.flatMap((key) => key.held)
   const replies = await pipeline.run({
-    database,
-    key,
-    commands: held.flatMap(({ work }) => work.commands),
-    isReadOnly: held.every(({ work }) => work.isReadOnly),
-    transaction: { watchedRevision }
+    kind: 'transaction',
+    database: first.database,
+    parts: keys.map(({ key, watchedRevision, held }) => ({
+      key,
+      watchedRevision,
+      commands: held.flatMap(({ work }) => work.parts.flatMap(({ commands }) => commands))
+    })),
+    isReadOnly: held.every(({ work }) => work.isReadOnly)
   })
   if (replies === null) return false
   for (const [i, reply] of replies.entries()) {

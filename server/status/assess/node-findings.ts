@@ -116,7 +116,7 @@ function ownProblems(node: AnsweredMember, id: string, liveness: Liveness): Find
     found.push(finding('warning', 'identity', text, advice))
   }
   if (figures.transactionsAcrossKeys) {
-    const text = `${id} has run ${amount(figures.transactionsAcrossKeys, 'Redis transaction')} with several keys since its start, and those are not atomic`
+    const text = `${id} has run ${amount(figures.transactionsAcrossKeys, 'Redis transaction')} as batches since its start, and those are not atomic`
     const advice =
       'check that the application can tolerate that, or set `redis.multiAcrossKeys` to `refuse`'
     found.push(finding('info', 'transactions', text, advice))

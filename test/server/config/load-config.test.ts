@@ -83,7 +83,7 @@ test('every setting can be given by every one of its variables', () => {
     ['http.cors.origins', 'https://app.example.com,http://localhost:5173'],
     ['backup.keep', '7d'],
     ['backup.key', 'k'.repeat(44)],
-    ['redis.multiAcrossKeys', 'refuse'],
+    ['redis.multiAcrossKeys', 'allow'],
     ['readRepair.mode', 'sync'],
     ['log.level', 'debug'],
     ['tracing.endpoint', 'http://127.0.0.1:4318'],

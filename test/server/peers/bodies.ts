@@ -450,7 +450,8 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
         fc.record(
           {
             ...{ key: bytes, ifMatch: text, ifNoneMatch: text, isPut: bool, isDelete: bool },
-            ...{ value: bytes, contentType: text, ttlMs: milliseconds, keepsExpiry: bool }
+            ...{ value: bytes, contentType: text, ttlMs: milliseconds },
+            ...{ keepsExpiry: bool, clearsMeta: bool }
           },
           plain
         ),

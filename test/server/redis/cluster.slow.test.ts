@@ -221,7 +221,7 @@ test('a counter that is drained with RENAME has each increment once', async (t) 
     isLast = isDone
     const [renamed = '', taken] = await drain('RENAME hits drained', 'GETDEL drained')
     if (renamed === '+OK') sum += Number(taken)
-    else assert.match(`${taken} ${renamed}`, /^\$-1 -(ERR no such key|NOTAPPLIED .*GETDEL)/)
+    else assert.match(`${taken} ${renamed}`, /^\$-1 -ERR no such key/)
   }
   await counting
   assert.equal(sum, 50)

@@ -1,7 +1,36 @@
 import { redisCommands } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
+const computedWrite = 'server/atomic/computed-write.ts'
+
 export const redisMutants: readonly Mutant[] = [
+  {
+    name: 'transaction-ignores-changed-keys',
+    rule: 'A transaction that has read without locks commits only if its keys are unchanged.',
+    caughtBy: ['redis'],
+    situation: redisCommands,
+    edits: [{ file: computedWrite, find: 'isRead ? unchanged : undefined', replace: 'undefined' }]
+  },
+  {
+    name: 'transaction-reads-once',
+    rule: 'A transaction that only reads checks that no key has changed in between.',
+    caughtBy: ['redis'],
+    situation: redisCommands,
+    edits: [{ file: computedWrite, find: 'read.length === 0', replace: 'true' }]
+  },
+  {
+    name: 'transaction-stages-one-key',
+    rule: 'A transaction that has read under locks gives each lock its value before it commits.',
+    caughtBy: ['redis'],
+    situation: redisCommands,
+    edits: [
+      {
+        file: computedWrite,
+        find: 'next === undefined ? []',
+        replace: 'next === undefined || place > 0 ? []'
+      }
+    ]
+  },
   {
     name: 'watched-key-not-compared',
     rule: 'A transaction after WATCH runs only if the key is unchanged.',
