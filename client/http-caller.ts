@@ -259,10 +259,8 @@ export class HttpCaller {
       : mayTryAnother && route.hasUsableNodeLeft
     // The calls of a batch share a time limit, which only first attempts have in common.
     const batcher = call.key !== undefined && route.isFirstAttempt ? this.#batcher : null
-    // The node then refuses `ifNoneMatch` in a bucket where several claims could win, also within a batch.
-    const prefer =
-      call.idempotency === 'first attempt' ? 'handling=strict, first-attempt' : 'handling=strict'
-    const headers = this.#credentials().set('prefer', prefer)
+    const headers = this.#credentials()
+    if (call.idempotency === 'first attempt') headers.set('prefer', 'first-attempt')
     const { version } = this.#table
     if (version !== null) headers.set(ringVersionHeader, version)
     const isLastResort = this.#table.isAvoided(node)

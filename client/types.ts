@@ -83,7 +83,8 @@ export interface ReadOptions extends CallOptions {
 
 /**
  * The conditions of a write. A write whose condition does not hold is refused with `precondition_failed`. Only in a
- * consistent bucket are the check and the write atomic; in any other, two writers can both pass the same condition.
+ * consistent bucket are the check and the write atomic. Any other refuses `ifNoneMatch` with `wrong_type`, and `lww` also
+ * `ifMatch`. In `siblings` and `crdt`, two writers can pass the same `ifMatch`, and both values are kept.
  */
 export interface Conditions {
   /** The key must have this ETag, or with `*` any value at all. */

@@ -42,7 +42,7 @@ function parseQuorum(text: string): Quorum {
 export function ifMatchOption(): Option {
   return new Option(
     '--if-match <etag>',
-    'only if the key has this ETag; atomic only in a consistent bucket'
+    'only if the key has this ETag; atomic in a consistent bucket, and refused in lww'
   )
 }
 

@@ -1,10 +1,12 @@
+import type { BucketType } from '../../storage/rows/stored-bucket.ts'
+
 /** The conditions of a write (RFC 9110, section 13). They are data, so that they can travel to a key's proposer. */
 export interface Conditions {
   /** `*`, or ETags with commas between them. The key must have a value with one of them. */
   readonly ifMatch?: string | undefined
   /** The same form. The key must not have such a value. */
   readonly ifNoneMatch?: string | undefined
-  /** The value must not be from a later second. */
+  /** For 0.8.0 peers: the value must not be from a later second. */
   readonly unmodifiedSinceMs?: number | undefined
 }
 
@@ -36,7 +38,13 @@ export function unmetCondition(conditions: Conditions, found: Validators | null)
   return ifNoneMatch !== undefined && listsEtag(ifNoneMatch, etag) ? unmet('If-None-Match') : null
 }
 
-/** Whether the conditions name the present value. A write without a context then supersedes the versions that were checked. */
-export function replacesChecked(conditions: Conditions | undefined): boolean {
-  return (conditions?.ifMatch ?? conditions?.unmodifiedSinceMs) !== undefined
+/** Says why a type of bucket cannot keep the conditions of a write, as the end of a sentence. Returns null if it can. */
+export function whyNotKept(type: BucketType, { ifMatch, ifNoneMatch }: Conditions): string | null {
+  if (type === 'consistent') return null
+  if (ifNoneMatch !== undefined)
+    return 'so several clients could claim this key at once: claim keys in a bucket of the type consistent'
+  // In the other types, the values of all winners stay.
+  if (ifMatch !== undefined && type === 'lww')
+    return 'so several writes with one If-Match could succeed, and all but one would be lost: use a bucket of the type consistent, or leave the condition out'
+  return null
 }

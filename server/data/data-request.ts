@@ -32,8 +32,6 @@ export interface RequestOptions extends Omit<RequestRecord, 'deadline'> {
   readonly context?: string | undefined
   /** A read returns a document as its state, which `set` accepts, and not as plain JSON. */
   readonly asState?: boolean | undefined
-  /** A write with `ifNoneMatch` is refused unless its bucket is consistent. */
-  readonly isStrict?: boolean | undefined
   /** A write is refused unless its bucket has this type. */
   readonly bucketType?: BucketType | undefined
 }
@@ -50,8 +48,8 @@ export interface WriteRequest extends RequestOptions {
   /** The write must not run, and fails with this error, unless an earlier attempt with its `idempotencyKey` has left a receipt. */
   readonly refusal?: AnnealError | undefined
   /**
-   * In a consistent bucket, the check and the write are one step. In any other, the conditions exclude no other writer:
-   * they are checked against a quorum read, which shares its timeout with the write.
+   * In a consistent bucket, the check and the write are one step. A `siblings` or `crdt` bucket takes only `ifMatch`,
+   * which excludes no other writer: it is checked against a quorum read, which shares its timeout with the write.
    */
   readonly conditions?: Conditions | undefined
   /** Observes that quorum read, before the check. The simulator judges it like any other read. */

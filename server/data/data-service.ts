@@ -28,6 +28,7 @@ import { type SetReply, survivorsOf } from '../quorum/write/set-siblings.ts'
 import { checkContentType, checkSiblings, checkValueSize } from '../quorum/write/value-limits.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
 import type { BucketTransitions } from './bucket-transitions.ts'
+import { whyNotKept } from './conditions.ts'
 import type { ConsistentKeys } from './consistent-keys.ts'
 import type {
   IncrementReply,
@@ -213,6 +214,7 @@ export class DataService {
         throw new AnnealError('precondition_failed', message)
       }
       const key = this.checkKey(bucket, name)
+      await this.#refuseOtherType(bucket, key, request)
       await this.#checkNotNew(bucket, request)
       const siblings = survivorsOf(request.siblings, modeOf(key), clock.now())
       if (siblings.length === 0) return { outcome: 'expired', written: 0, generation }
@@ -371,16 +373,10 @@ export class DataService {
     return this.acrossGenerations(bucket, 'write', request, () => {
       const key = this.checkKey(bucket, name)
       const type = typeOf(key)
-      if (request.bucketType !== undefined && request.bucketType !== type) {
-        const reason = `and the write is meant for the type ${request.bucketType}: the bucket may have been dropped, so give it its type again`
-        return this.#refuseType('wrong_type', bucket, key, request, reason)
-      }
-      const claimsKey = request.isStrict && request.conditions?.ifNoneMatch
-      if (claimsKey && type !== 'consistent') {
-        const reason =
-          'so several clients could claim this key at once: claim keys in a bucket of the type consistent'
-        return this.#refuseType('wrong_type', bucket, key, request, reason)
-      }
+      const refusal = this.#refuseOtherType(bucket, key, request)
+      if (refusal !== null) return refusal
+      const notKept = request.conditions && whyNotKept(type, request.conditions)
+      if (notKept) return this.#refuseType('wrong_type', bucket, key, request, notKept)
       if (neededType !== 'any' && neededType !== type) {
         const reason = `and only a ${neededType} bucket has ${specialties[neededType]}: use a bucket of that type, or give a bucket without keys {"type":"${neededType}"}`
         return this.#refuseType('wrong_type', bucket, key, request, reason)
@@ -408,6 +404,17 @@ export class DataService {
     if (earlyMs > 0) await pause(timers, Math.min(earlyMs, 2 * clockSkewMsMax))
     const why = `is from before bucket ${JSON.stringify(bucket)} was dropped or got its type, or from the half second after that`
     throw idExpired(why, Math.max(Math.floor(clock.now()), horizonMs + 1))
+  }
+
+  /** Refuses a write that is meant for another type of bucket. Returns null for any other. */
+  #refuseOtherType(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<WriteRequest>
+  ): Promise<never> | null {
+    if (request.bucketType === undefined || request.bucketType === typeOf(key)) return null
+    const reason = `and the write is meant for the type ${request.bucketType}: the bucket may have been dropped, so give it its type again`
+    return this.#refuseType('wrong_type', bucket, key, request, reason)
   }
 
   /**

@@ -26,7 +26,6 @@ import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import { canReadAllCopies } from '../quorum/write/confirm-document.ts'
 import type { SetReply } from '../quorum/write/set-siblings.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
-import { replacesChecked } from './conditions.ts'
 import {
   etagOf,
   type KeyService,
@@ -165,7 +164,7 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     seen: ClientContext | null,
     request: Started<PatchRequest>
   ): boolean {
-    if (seen === null) return replacesChecked(request.conditions)
+    if (seen === null) return request.conditions !== undefined
     return found.length > 0 && found.every(({ dot }) => covers(seen.context, dot))
   }
 

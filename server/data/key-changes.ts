@@ -188,12 +188,8 @@ export function unmetConditionIn(
 }
 
 /** Starts an argument: one bit for each condition that is given, and then their texts. */
-export function argumentOf({
-  ifMatch,
-  ifNoneMatch,
-  unmodifiedSinceMs
-}: Conditions = {}): ByteWriter {
-  const texts = [ifMatch, ifNoneMatch, unmodifiedSinceMs?.toString()]
+export function argumentOf({ ifMatch, ifNoneMatch }: Conditions = {}): ByteWriter {
+  const texts = [ifMatch, ifNoneMatch]
   const writer = new ByteWriter().uint8(
     texts.reduce((bits, text, i) => (text === undefined ? bits : bits | (1 << i)), 0)
   )

@@ -22,7 +22,6 @@ import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import type { WriteResult } from '../quorum/write/key-write.ts'
 import { type SetReply, siblingsToWrite } from '../quorum/write/set-siblings.ts'
-import { type Conditions, replacesChecked } from './conditions.ts'
 import {
   etagOf,
   type KeyService,
@@ -112,8 +111,9 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     if (request.conditions !== undefined) {
       const found = await this.readBeforeWrite(bucket, key, request)
       checkConditions(request, this.viewOf(key, found))
+      // A write that names a version must not remove versions that the check did not see.
       if (request.context === undefined)
-        write = this.#supersedingChecked(given, request.conditions, found.versions)
+        write = { ...superseding(given, this.#seenByClient(found.versions)), coversAllHeld: false }
     } else if (given.coversAllHeld) {
       write = superseding(given, await this.#readForDelete(bucket, key, request))
     }
@@ -141,15 +141,6 @@ export class PlainKeys extends QuorumKeys implements KeyService {
       !replicasOf(key).every(isAvailable) ||
       mayHaveHints(this.context, partitionOf(key), 'siblings')
     )
-  }
-
-  /** Gives a conditional write without a context the versions that its check has found, if it is meant to replace them. */
-  #supersedingChecked(write: PlainWrite, conditions: Conditions, checked: Versions): PlainWrite {
-    const replaces = replacesChecked(conditions)
-    if (write.kind !== 'delete' && !replaces) return write
-    // A delete that names a version must not remove versions that the check did not see.
-    const coversAllHeld = write.coversAllHeld && !replaces
-    return { ...superseding(write, this.#seenByClient(checked)), coversAllHeld }
   }
 
   #writeReplyOf(key: ObjectKey, result: WriteResult): WriteReply {

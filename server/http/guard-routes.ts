@@ -12,6 +12,7 @@ import { sendLargeBody } from './response.ts'
 import { atomicPath } from './schemas/atomic.ts'
 import { keyPath } from './schemas/keys.ts'
 import { accessOfRoute, type RouteAccess } from './schemas/route-roles.ts'
+import { conditionsCheckOf } from './unkept-conditions.ts'
 
 declare module 'fastify' {
   interface FastifyRequest {
@@ -41,6 +42,7 @@ interface RouteRules {
   readonly isAction: boolean
   /** The route changes something, and cannot honour an `Idempotency-Key`. */
   readonly refusesIdempotencyKey: boolean
+  readonly checkConditions: ReturnType<typeof conditionsCheckOf>
   /** See `recordRoutes`. */
   readonly showsRecords: boolean
 }
@@ -51,6 +53,7 @@ const unknownRoute: RouteRules = {
   waitsForCluster: true,
   isAction: false,
   refusesIdempotencyKey: false,
+  checkConditions: () => {},
   showsRecords: false
 }
 
@@ -120,6 +123,7 @@ function rulesOf(method: string, url: string, access: RouteAccess): RouteRules {
     waitsForCluster: access.role !== 'none' && !url.startsWith('/admin'),
     isAction: access.role === 'admin' && !isRead,
     refusesIdempotencyKey: !isRead && !url.startsWith(keyPath) && url !== atomicPath,
+    checkConditions: conditionsCheckOf(method, url),
     showsRecords: method === 'GET' && recordRoutes.test(url)
   }
 }
@@ -141,6 +145,7 @@ function checkHead(request: FastifyRequest, rules: RouteRules): void {
       'only a write of consistent keys can honour an Idempotency-Key, so nothing was changed: leave the header out. In a batch, give each operation an idempotencyKey'
     throw new AnnealError('idempotency_unsupported', message)
   }
+  rules.checkConditions(call.request.headers)
   if (role !== 'none') {
     request.grant = call.ticket.grant
     call.ticket.charge(1)

@@ -10,6 +10,7 @@ import { SlicedWriter } from '../gateway/sliced-writer.ts'
 import { costOfBytes } from '../gateway/token-rates.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { WatchClient } from '../watch/watch-client.ts'
+import { verifyChecksums } from './body-checksums.ts'
 import { connectionOf, credentialOn, type HttpConnection } from './connections/http-connection.ts'
 import { receiveBody } from './connections/request-body.ts'
 import { isServedUnderAnyName } from './cross-origin-checks.ts'
@@ -135,9 +136,13 @@ export class HttpCall implements Caller, WatchClient {
    *
    * Errors: as `receiveBody`.
    */
-  readBody(bytesMax: number): Promise<Buffer> {
+  async readBody(bytesMax: number): Promise<Buffer> {
     this.#bodyHold = this.ticket.memory.part()
-    return receiveBody(this.http.gateway, this, this.#bodyHold, bytesMax)
+    // `refuseUnusedBodies` may have read and verified the body already.
+    const wasRead = this.request.readableEnded
+    const body = await receiveBody(this.http.gateway, this, this.#bodyHold, bytesMax)
+    if (!wasRead) verifyChecksums(this.request, body)
+    return body
   }
 
   /** Counts a large response before it is built, until the client has read it. Errors: `overloaded`. */

@@ -39,8 +39,7 @@ export function checkRequest(call: HttpCall): void {
   }
   const queryAt = url.indexOf('?')
   try {
-    // Refusing a probe would get a healthy node restarted.
-    if (queryAt >= 0 && !probeUrl.test(url)) decodeURIComponent(url.slice(queryAt))
+    if (queryAt >= 0) decodeURIComponent(url.slice(queryAt))
   } catch {
     throw new AnnealError('bad_parameter', 'the query is not percent-encoded UTF-8')
   }

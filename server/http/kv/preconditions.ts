@@ -1,18 +1,17 @@
-import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
+import type { IncomingMessage } from 'node:http'
+import { badParameter } from '../../../core/errors.ts'
 import type { Conditions } from '../../data/conditions.ts'
 
-/** Reads the conditional headers of a write. Returns undefined if there are none. */
-export function conditionsOf(headers: IncomingHttpHeaders): Conditions | undefined {
-  const {
-    'if-match': ifMatch,
-    'if-none-match': ifNoneMatch,
-    'if-unmodified-since': since
-  } = headers
-  // RFC 9110, 13.1.4: the date is ignored if it is invalid or comes with If-Match.
-  const sinceMs = since === undefined || ifMatch !== undefined ? NaN : Date.parse(since)
-  const unmodifiedSinceMs = Number.isNaN(sinceMs) ? undefined : sinceMs
-  if ((ifMatch ?? ifNoneMatch ?? unmodifiedSinceMs) === undefined) return undefined
-  return { ifMatch, ifNoneMatch, unmodifiedSinceMs }
+/** Returns the conditions of a write, or undefined if it has none. Errors: `bad_parameter`. */
+export function conditionsOf(
+  ifMatch: string | undefined,
+  ifNoneMatch: string | undefined
+): Conditions | undefined {
+  if (ifMatch === undefined && ifNoneMatch === undefined) return undefined
+  // An empty list excludes no ETag, so the write would replace any value.
+  if (ifNoneMatch?.trim() === '')
+    throw badParameter('If-None-Match', 'If-None-Match is empty: give it an ETag, or *')
+  return { ifMatch, ifNoneMatch }
 }
 
 /** The bytes of a value from `start` up to but not including `end`. */

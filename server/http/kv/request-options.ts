@@ -28,7 +28,6 @@ export function optionsOf(call: HttpCall, query: DataQuery): Started<RequestOpti
     sloppy,
     bucketType,
     context,
-    isStrict: request.headers['prefer']?.includes('handling=strict'),
     memory: ticket.memory,
     trace: ticket,
     caller: call,
@@ -42,7 +41,7 @@ export function writeRequestOf(call: HttpCall, query: DataQuery): TouchRequest {
   const { headers } = call.request
   return Object.assign(optionsOf(call, query), {
     ttlSeconds: query.ttl,
-    conditions: conditionsOf(headers),
+    conditions: conditionsOf(headers['if-match'], headers['if-none-match']),
     idempotencyKey: idempotencyKeyOf(call, headers['idempotency-key']?.toString())
   })
 }

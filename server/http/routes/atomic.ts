@@ -5,7 +5,6 @@ import type { Conditions } from '../../data/conditions.ts'
 import type { App } from '../http-context.ts'
 import { idempotencyKeyOf } from '../kv/idempotency-key.ts'
 import { decodeValue } from '../kv/json-values.ts'
-import { conditionsOf } from '../kv/preconditions.ts'
 import { readResult } from '../kv/read-result.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { defaultContentType, jsonWithList } from '../kv/value-formats.ts'
@@ -26,8 +25,6 @@ export function registerAtomicRoute(app: App, atomic: AtomicApi): void {
       const { ticket, request, http } = call
       const refusal = body.ops?.length ? ticket.authorize('write', bucket) : null
       if (refusal !== null) throw refusal
-      if (conditionsOf(request.headers) !== undefined)
-        throw badBody('an atomic write takes its conditions in the body: move them into checks')
       if (body.gets !== undefined) {
         const keys = getsOf(body.gets, body)
         ticket.charge(keys.length, 1)

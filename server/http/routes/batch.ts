@@ -12,6 +12,7 @@ import type { HttpCall } from '../http-call.ts'
 import type { App } from '../http-context.ts'
 import { idempotencyKeyOf } from '../kv/idempotency-key.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
+import { conditionsOf } from '../kv/preconditions.ts'
 import { readResult } from '../kv/read-result.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { defaultContentType, jsonWithList } from '../kv/value-formats.ts'
@@ -199,10 +200,9 @@ class BatchRun {
       const message = `a ${op} takes no idempotencyKey, so it was not run: leave the key out`
       throw new AnnealError('idempotency_unsupported', message)
     }
-    const hasConditions = ifMatch !== undefined || ifNoneMatch !== undefined
     const options = {
       ...shared,
-      conditions: hasConditions ? { ifMatch, ifNoneMatch } : undefined,
+      conditions: conditionsOf(ifMatch, ifNoneMatch),
       context: contextOf(operation),
       asState: operation.state,
       idempotencyKey: idempotencyKeyOf(this.#call, operation.idempotencyKey)

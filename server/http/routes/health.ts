@@ -1,6 +1,6 @@
 import { AggregatorRegistry } from 'prom-client'
 import { Type } from 'typebox'
-import { anyText, operation, text } from '../../../core/schema-parts.ts'
+import { anyText, operation, optionalFields, text } from '../../../core/schema-parts.ts'
 import type { HealthApi } from '../../api/health-api.ts'
 import type { App, HttpContext } from '../http-context.ts'
 
@@ -8,17 +8,15 @@ const plain = (description: string) => ({
   description,
   content: { 'text/plain': { schema: anyText } }
 })
-/**
- * The query of the probes. It allows unknown parameters, because refusing a probe would get a healthy node restarted.
- */
-const querystring = Type.Object({
-  verbose: Type.Optional(Type.Unknown({ description: 'With any value: list the checks' })),
-  quorum: Type.Optional(
-    Type.Unknown({
-      description: 'With any value: a node that is slow, is cut off or has left is not ready'
-    })
-  )
+/** A probe with a misspelt `quorum` must not report a node that is cut off as ready, so no other parameter is allowed. */
+const verbose = Type.Unknown({ description: 'With any value: list the checks' })
+const quorum = Type.Unknown({
+  description: 'With any value: a node that is slow, is cut off or has left is not ready'
 })
+const [livenessQuery, readinessQuery] = [
+  optionalFields({ verbose }),
+  optionalFields({ verbose, quorum })
+]
 /** The headers that identify the node. They let a client check an address before it sends an access token or data. */
 const headers = {
   'X-Cluster-Id': text('The id of the cluster; absent while the node belongs to none'),
@@ -40,32 +38,36 @@ export function registerHealthRoutes(
   { gateway, host }: HttpContext,
   health: HealthApi
 ): void {
-  app.get('/livez', { schema: { ...liveness, querystring } }, (request, reply) => {
+  app.get('/livez', { schema: { ...liveness, querystring: livenessQuery } }, (request, reply) => {
     const id = health.clusterId()
     if (host.isShared(request.raw)) reply.header('X-Shared-Port', 'true')
     if (id !== null) reply.header('X-Cluster-Id', id)
     return reply.header('X-Ring-Epoch', health.ringEpoch()).type('text/plain').send('ok\n')
   })
 
-  app.get('/readyz', { schema: { ...readiness, querystring } }, (request, reply) => {
-    const checks = [...health.readiness()]
-    const notice = gateway.authenticator.formerMemberNotice
-    if (notice !== null) checks.push({ name: 'tokens', ok: false, detail: notice })
-    if (host.isShared(request.raw)) {
-      const ok = host.starting.length === 0
-      const detail = ok ? 'all have started' : `waiting for ${host.starting.join(', ')}`
-      checks.push({ name: 'processes', ok, detail })
+  app.get(
+    '/readyz',
+    { schema: { ...readiness, querystring: readinessQuery } },
+    (request, reply) => {
+      const checks = [...health.readiness()]
+      const notice = gateway.authenticator.formerMemberNotice
+      if (notice !== null) checks.push({ name: 'tokens', ok: false, detail: notice })
+      if (host.isShared(request.raw)) {
+        const ok = host.starting.length === 0
+        const detail = ok ? 'all have started' : `waiting for ${host.starting.join(', ')}`
+        checks.push({ name: 'processes', ok, detail })
+      }
+      // The plain probe omits this, because Kubernetes would remove the survivors of an outage too, and stall a rolling restart.
+      if (request.query.quorum !== undefined) checks.push(...health.quorumChecks())
+      const id = health.clusterId()
+      if (id !== null) reply.header('X-Cluster-Id', id)
+      const ready = checks.every(({ ok }) => ok)
+      reply.code(ready ? 200 : 503).type('text/plain')
+      if (request.query.verbose === undefined && ready) return reply.send('ok\n')
+      const lines = checks.map(({ name, ok, detail }) => `[${ok ? '+' : '-'}] ${name}: ${detail}\n`)
+      return reply.send(`${lines.join('')}${ready ? 'ready' : 'not ready'}\n`)
     }
-    // The plain probe omits this, because Kubernetes would remove the survivors of an outage too, and stall a rolling restart.
-    if (request.query.quorum !== undefined) checks.push(...health.quorumChecks())
-    const id = health.clusterId()
-    if (id !== null) reply.header('X-Cluster-Id', id)
-    const ready = checks.every(({ ok }) => ok)
-    reply.code(ready ? 200 : 503).type('text/plain')
-    if (request.query.verbose === undefined && ready) return reply.send('ok\n')
-    const lines = checks.map(({ name, ok, detail }) => `[${ok ? '+' : '-'}] ${name}: ${detail}\n`)
-    return reply.send(`${lines.join('')}${ready ? 'ready' : 'not ready'}\n`)
-  })
+  )
 
   const collect = host.share('metrics', async () => (await health.scrape()).getMetricsAsJSON())
   app.get('/metrics', { schema: metrics }, async ({ raw }, reply) => {

@@ -33,13 +33,16 @@ const requestHeaders = {
 }
 const writeConditions = {
   ...requestHeaders,
-  'If-Match': text('Atomic only in a consistent bucket. 412 if the key has another ETag'),
-  'If-None-Match': text('Atomic only in a consistent bucket. *: 412 if the key has a value'),
+  'If-Match': text(
+    '412 if the key has another ETag. Atomic only in a consistent bucket, and 409 in an lww bucket'
+  ),
+  'If-None-Match': text('*: 412 if the key has a value. 409 unless the bucket is consistent'),
   'Idempotency-Key': idempotencyKeySchema,
   Prefer: text(
-    'handling=strict: 409 for If-None-Match, unless the bucket is consistent. first-attempt: no request has had this Idempotency-Key, so any bucket may serve it'
+    'first-attempt: no request has had this Idempotency-Key, so any bucket may serve it'
   ),
-  'If-Unmodified-Since': text('412 if the value is newer, in whole seconds')
+  'Content-Digest': text('400 unless the body has this digest, as in sha-256=:BASE64:'),
+  'Content-MD5': text('400 unless the body has this MD5, in base64')
 }
 
 const quorumHeaders = {

@@ -164,7 +164,7 @@ test('a backup holds every earlier write while keys change, members change and a
     for (let i = 0; job.state === 'running'; i++) {
       phases.add(cluster.node('n1').cluster.ring.phase)
       await put(cluster, `hot-${i % 20}`, 'x', {
-        conditions: { unmodifiedSinceMs: Number.MAX_SAFE_INTEGER }
+        conditions: {}
       })
       if (i % 10 === 0) await cluster.put('n1')
       let ticks = 3

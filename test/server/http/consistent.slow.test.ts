@@ -91,9 +91,9 @@ test('a touch changes the expiry of a present key, and keeps its content', async
     [text, headers['x-meta-a'], headers['x-expires']],
     ['bc', 'b', String(touched.headers['x-expires'])]
   )
-  const since = { 'If-Unmodified-Since': new Date(0).toUTCString() }
+  const other = { 'If-Match': '"1"' }
   expectNotApplied(
-    await send(url, 'DELETE', '/kv/c/t', { headers: since }),
+    await send(url, 'DELETE', '/kv/c/t', { headers: other }),
     412,
     'precondition_failed'
   )

@@ -223,26 +223,13 @@ test('a write with If-Match supersedes only the matched version', async () => {
   )
 })
 
-test('If-Unmodified-Since guards a write, and If-Match a read', async () => {
+test('If-Match guards a read', async () => {
   const path = '/kv/conditions/dated'
   const { headers } = await send(n1, 'PUT', path, { body: 'first' })
-  const written = (await send(n1, 'HEAD', path)).headers['last-modified'] ?? ''
-  const before = { 'If-Unmodified-Since': 'Mon, 01 Jan 2001 00:00:00 GMT' }
-  for (const method of ['PUT', 'DELETE']) {
-    const refused = await send(n1, method, path, {
-      headers: before,
-      body: method === 'PUT' ? 'second' : ''
-    })
-    expectProblem(refused, 412, 'precondition_failed')
-  }
-  assert.equal((await send(n1, 'GET', path)).text, 'first')
   const other = { headers: { 'If-Match': '"nope"' } }
   expectProblem(await send(n1, 'GET', path, other), 412, 'precondition_failed')
   const same = await send(n1, 'GET', path, { headers: { 'If-Match': headers['etag'] ?? '' } })
   assert.equal(same.text, 'first')
-  const since = { headers: { 'If-Unmodified-Since': written }, body: 'second' }
-  assert.equal((await send(n1, 'PUT', path, since)).status, 204)
-  assert.equal((await send(n1, 'GET', path)).text, 'second')
 })
 
 test('partial and encoded values are refused', async () => {
@@ -403,11 +390,6 @@ test('a query that is not UTF-8 and a compressed transfer encoding are refused',
   expectProblem(await send(n1, 'GET', '/kv/lit?prefix=%E4'), 400, 'bad_parameter')
   const packed = { headers: { 'Transfer-Encoding': 'gzip, chunked' }, body: 'x', chunked: true }
   expectProblem(await send(n1, 'PUT', '/kv/lit/packed', packed), 400, 'bad_request')
-})
-
-test('probes ignore a query that cannot be decoded', async () => {
-  for (const path of ['/livez?x=%zz', '/readyz?%ff'])
-    assert.equal((await send(n1, 'GET', path)).status, 200)
 })
 
 test('a 304 says when the value expires', async () => {

@@ -21,7 +21,7 @@ before(async () => {
 after(() => cluster?.stop())
 
 test('the health calls answer in text, and verbose lists the checks', async () => {
-  const probes = ['/livez', '/livez?verbose', '/readyz', '/livez?x=1', '/readyz?x&x=2&verbose[]=1']
+  const probes = ['/livez', '/livez?verbose', '/readyz']
   for (const path of probes) {
     const answer = await send(n1, 'GET', path)
     assert.equal(answer.status, 200)

@@ -151,7 +151,7 @@ describe('a value with a time to live', () => {
           ? { context: context ?? undefined }
           : {
               onConditionRead: condition,
-              conditions: { unmodifiedSinceMs: Number.MAX_SAFE_INTEGER }
+              conditions: {}
             }
       await cluster.settle(data.put('b', 'k', { ...text('next'), ...given, r: 1, w: 1 }))
       cluster.network.healAll()

@@ -202,23 +202,20 @@ test('a read has a date and an ETag, and a matching ETag omits the value', async
 
 test('a failed precondition prevents a put or delete and reports the current state', async () => {
   const path = '/kv/http/conditions'
-  const create = { 'If-None-Match': '*' }
   const missing = await send(n1, 'PUT', path, { headers: { 'If-Match': '*' }, body: 'no' })
   expectProblem(missing, 412, 'precondition_failed')
-  const created = await send(n1, 'PUT', `${path}?return=body`, { headers: create, body: 'first' })
+  const created = await send(n1, 'PUT', `${path}?return=body`, { body: 'first' })
   assert.equal(created.status, 200, describe(created))
   assert.equal(created.text, 'first')
   const etag = created.headers['etag'] ?? ''
 
-  const second = await send(n2, 'PUT', path, { headers: create, body: 'second' })
-  assert.match(String(expectProblem(second, 412, 'precondition_failed')['detail']), RegExp(etag))
   for (const method of ['PUT', 'DELETE']) {
     const stale = { 'If-Match': '"0123456789abcdef"' }
     const refused = await send(n3, method, path, {
       headers: stale,
       body: method === 'PUT' ? 'no' : ''
     })
-    expectProblem(refused, 412, 'precondition_failed')
+    assert.match(String(expectProblem(refused, 412, 'precondition_failed')['detail']), RegExp(etag))
   }
   assert.equal((await send(n1, 'GET', path)).text, 'first')
   const current = { 'If-Match': etag, 'Causal-Context': contextOf(created) }
@@ -226,6 +223,6 @@ test('a failed precondition prevents a put or delete and reports the current sta
   assert.equal(replaced.status, 204, describe(replaced))
   const ifMatch = { 'If-Match': replaced.headers['etag'] ?? '' }
   assert.equal((await send(n3, 'DELETE', path, { headers: ifMatch })).status, 204)
-  const recreated = await send(n1, 'PUT', path, { headers: create, body: 'third' })
-  assert.equal(recreated.status, 204, 'a deleted key has no value')
+  const revived = await send(n1, 'PUT', path, { headers: { 'If-Match': '*' }, body: 'third' })
+  assert.equal(revived.status, 412, 'a deleted key has no value')
 })

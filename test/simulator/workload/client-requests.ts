@@ -99,9 +99,8 @@ export class ClientRequests {
   }
 
   async write(node: Node, history: KeyHistory): Promise<void> {
-    if (this.#optionRandom.chance(this.#options.parameters.conditional)) {
-      return this.#writeIf(node, history)
-    }
+    const isConditional = this.#optionRandom.chance(this.#options.parameters.conditional)
+    if (isConditional && node.data.typeOf(bucket) !== 'lww') return this.#writeIf(node, history)
     const known = this.#contexts.pick(history, 0.7)
     const ttlSeconds = this.#ttlSeconds()
     const record = this.writes.begin(
@@ -220,11 +219,8 @@ export class ClientRequests {
       )
       const shown = this.#reads.judge(node, history, view, asked, `${what} looks, r=${r},`)
       if (!condition.holds(view)) return
-      const isBlind = kind === 'put' && !condition.replaces
-      const replaced = isBlind ? new Set<WriteId>() : history.closure(shown)
-      const seen = known?.seen ?? replaced
-      const takesAll = kind === 'delete' && known === null && !condition.replaces
-      record = this.writes.begin(node, history, kind, seen, takesAll, undefined, id)
+      const seen = known?.seen ?? history.closure(shown)
+      record = this.writes.begin(node, history, kind, seen, false, undefined, id)
     }
     const request = {
       r,

@@ -8,8 +8,6 @@ export interface Condition {
   readonly text: string
   readonly sent: Sent
   readonly holds: (view: KeyView) => boolean
-  /** Whether a write without a context supersedes the matched versions. */
-  readonly replaces: boolean
 }
 
 const unknownEtag = '0000000000000000'
@@ -38,27 +36,8 @@ export class Conditions {
     const isFound = ({ state }: KeyView) => state === 'found'
     const isMatch = (view: KeyView) => isFound(view) && view.etag === etag
     return this.#random.pick<Condition>([
-      { text: `the ETag is ${etag}`, sent: { ifMatch: etag }, holds: isMatch, replaces: true },
-      { text: 'there is a value', sent: { ifMatch: '*' }, holds: isFound, replaces: true },
-      {
-        text: `the ETag is not ${etag}`,
-        sent: { ifNoneMatch: etag },
-        holds: (view) => !isMatch(view),
-        replaces: false
-      },
-      {
-        text: 'there is no value',
-        sent: { ifNoneMatch: '*' },
-        holds: (view) => !isFound(view),
-        replaces: false
-      },
-      // If-Unmodified-Since with a date before all writes.
-      {
-        text: 'the key is unmodified',
-        sent: { unmodifiedSinceMs: -1 },
-        holds: (view) => !isFound(view),
-        replaces: true
-      }
+      { text: `the ETag is ${etag}`, sent: { ifMatch: etag }, holds: isMatch },
+      { text: 'there is a value', sent: { ifMatch: '*' }, holds: isFound }
     ])
   }
 }

@@ -322,9 +322,9 @@ class Caller:
         node = route.node
         token = self._token()
         credentials = {} if token is None else {"authorization": f"Bearer {token}".encode()}
-        # The node then refuses `if_none_match` in a bucket where several claims could win, also in a batch.
-        prefer = b"handling=strict, first-attempt" if call.attempt == "first" else b"handling=strict"
-        headers = {**call.headers, **credentials, "prefer": prefer}
+        headers = {**call.headers, **credentials}
+        if call.attempt == "first":
+            headers["prefer"] = b"first-attempt"
         if self._table.version is not None:
             headers[RING_VERSION] = self._table.version.encode()
         start = time.monotonic()
