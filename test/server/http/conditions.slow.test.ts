@@ -21,7 +21,7 @@ after(() => cluster?.stop())
 function write(bucket: string, key: string, headers = {}, value = 'new') {
   const path = `/kv/${bucket}/${key}`
   if (bucket !== 'crdt') return send(url, 'PUT', path, { headers, body: value })
-  const body = JSON.stringify([{ op: 'set', path: '/v', value }])
+  const body = JSON.stringify({ ops: [{ op: 'set', path: '/v', value }] })
   return send(url, 'PATCH', path, { headers, body })
 }
 const stored = async (path: string) => (await send(url, 'GET', `/kv/${path}`)).text

@@ -21,6 +21,7 @@ before(async () => {
 after(() => cluster?.stop())
 
 test('a pipelined request sees the write before it', async () => {
+  await sendJson(n1, 'PUT', '/buckets/pipelined', { type: 'consistent' })
   const connection = await RawConnection.open(n1)
   const head = 'Host: a\r\nIf-None-Match: *\r\nContent-Length: 1\r\n\r\n'
   const put = (value: string) => `PUT /kv/pipelined/k HTTP/1.1\r\n${head}${value}`

@@ -96,8 +96,7 @@ export async function useLargestDocument(http: HttpCaller): Promise<void> {
 const dataCases: Record<string, HttpCase> = {
   'PUT /kv/{bucket}/{key}': (http, call) => {
     const headers = Object.entries(meta).map(([name, text]) => [`X-Meta-${name}`, text])
-    const all = { ...Object.fromEntries(headers), 'If-None-Match': etags }
-    return http.expect(200, `${call}?return=body`, largestValue, all)
+    return http.expect(200, `${call}?return=body`, largestValue, Object.fromEntries(headers))
   },
   'GET /kv/{bucket}/{key}': readKey,
   'HEAD /kv/{bucket}/{key}': readKey,
@@ -199,7 +198,8 @@ const bucketCases: Record<string, HttpCase> = {
   'PATCH /buckets/{bucket}': (http, call) =>
     http.expect(400, call, Object.fromEntries(times(190_000, (i) => [i.toString(36), 0]))),
   'DELETE /kv/{bucket}/{key}': async (http, call) => {
-    await http.expect(204, call, undefined, { 'If-None-Match': etags })
+    await http.expect(412, call, undefined, { 'If-Match': etags })
+    await http.expect(204, call)
     await http.batch([204], onDocuments({ op: 'delete' }))
   },
   'DELETE /buckets/{bucket}': (http) => http.expect(204, 'DELETE /buckets/batch')

@@ -10,7 +10,11 @@ const usualStallCpuMsMax = 1000
 const probePauseMs = 10
 
 /** The settings of the single node that gets the largest requests. */
-export const nodeSettings = ['replication.n=1', 'storage.memory=512MiB']
+export const nodeSettings = [
+  'redis.multiAcrossKeys=allow',
+  'replication.n=1',
+  'storage.memory=512MiB'
+]
 
 /**
  * Runs `work` while another client reads a key again and again. It fails if the node ends, refuses one of those reads, or

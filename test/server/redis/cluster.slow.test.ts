@@ -7,7 +7,12 @@ import { RawConnection } from '../../support/raw-connection.ts'
 import { redisClient, type Send } from './redis-client.ts'
 import { lacksExporter, scrapeExporter } from './redis-exporter.ts'
 
-const cluster = await ClusterProcess.start({ servesRedis: true, needsTokens: true })
+const cluster = await ClusterProcess.start({
+  servesRedis: true,
+  needsTokens: true,
+  // Several tests fill a database with one MSET.
+  set: ['redis.multiAcrossKeys=allow']
+})
 after(() => cluster.stop())
 
 const range = (length: number) => Array.from({ length }, (_, i) => i)
@@ -169,7 +174,10 @@ test('WATCH loses no update, and a transaction that it cannot guard does not run
     (await send('WATCH n m', 'MULTI', 'DEL n', 'EXEC')).join(),
     /WATCH is not supported.*redis\.md.*EXECABORT/
   )
-  assert.match((await send('WATCH m', 'MULTI', 'DEL n', 'EXEC')).join(), /EXEC is not supported/)
+  assert.match(
+    (await send('WATCH m', 'MULTI', 'DEL n', 'SELECT 6', 'DEL n', 'EXEC')).join(),
+    /EXEC is not supported/
+  )
   assert.equal(await reply(send, 'GET n'), '15')
 })
 

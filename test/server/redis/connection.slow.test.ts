@@ -58,7 +58,8 @@ test('a connection behaves as with Valkey', { skip: lacksValkey }, async (t) => 
     nodes: 1,
     servesRedis: true,
     needsTokens: true,
-    set: ['replication.n=1']
+    // One dialogue uses two databases in a transaction.
+    set: ['replication.n=1', 'redis.multiAcrossKeys=allow']
   })
   t.after(() => cluster.stop())
   const valkey = await startValkey(t, '--requirepass', rootToken)
