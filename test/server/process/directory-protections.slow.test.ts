@@ -3,9 +3,11 @@ import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { AnnealClient } from '../../../client/index.ts'
+import { canSharePorts } from '../../../server/config/processes.ts'
 import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import { rootToken } from '../../processes/harness/root-token.ts'
 import type { ServerProcess } from '../../processes/harness/server-process.ts'
+import { HostProcess } from '../supervisor/host-process.ts'
 import { newAuthority, nodeTexts, pathsIn, writeTexts } from '../tls/certificates.ts'
 
 /** Returns a stopped node without protections, and the settings that turn each of them on. */
@@ -30,17 +32,17 @@ async function plannedNode(t: TestContext) {
 }
 
 async function serveOnce(node: ServerProcess, set: readonly string[]): Promise<void> {
-  const from = node.log.length
+  node.log.length = 0
   node.spawn(set)
-  await node.logged(/^serving$/, from)
+  await node.logged(/^serving$/)
   assert.equal(await node.end('SIGTERM'), 0)
 }
 
 /** Checks that the node refuses its settings without serving, and returns the files that it names. */
 async function refusal(node: ServerProcess, set: readonly string[]): Promise<string[]> {
-  const from = node.log.length
+  node.log.length = 0
   await assert.rejects(node.start(set), /ended \(2\)/)
-  const said = node.log.slice(from).map(({ msg }) => msg)
+  const said = node.log.map(({ msg }) => msg)
   assert.ok(!said.includes('serving'))
   return said.join('\n').match(/requires-[\w-]+/g) ?? []
 }
@@ -80,6 +82,13 @@ test('a directory without a record is protected by the tokens of a secured clust
   await serveOnce(node, [])
   await serveOnce(node, tokens)
   assert.deepEqual(await refusal(node, []), ['requires-tokens'])
+})
+
+test('a host of several processes refuses too', { skip: !canSharePorts }, async (t) => {
+  const { tokens } = await plannedNode(t)
+  const [host = assert.fail()] = await HostProcess.prepare(t, 1, ['cluster.foundingDelayMs=0'])
+  await serveOnce(host, tokens)
+  assert.deepEqual(await refusal(host, ['node.processes=2']), ['requires-tokens'])
 })
 
 test('a start that cannot read its root token does not secure the directory', async (t) => {
