@@ -163,7 +163,7 @@ export class Founding {
     if (expected === null) {
       const init = `run \`anneal init\` to bootstrap one, ${orJoin}`
       const advice = obstacle === null ? init : `${obstacle}; then ${init}`
-      return `this node belongs to no cluster: ${advice}`
+      return `this node belongs to no cluster: ${advice}. If it has had data, mount its volume and restart it instead`
     }
     const met = this.#metHosts
     const refusal = met >= expected ? this.#lastRefusal : null

@@ -170,7 +170,7 @@ function* membershipFindings(
   if (waiting.length === members.length) {
     const text = `${namesThat(hosts.shorten(waiting), 'belongs', 'belong')} to no cluster`
     const advice =
-      'start all seeds, and check that they reach each other. If none of them belongs to a cluster, bootstrap one with `anneal init` or `cluster.expectedNodes`'
+      'start all seeds, and check that they reach each other. If they have had data, mount their volumes and restart them. Bootstrap a new cluster with `anneal init` or `cluster.expectedNodes`'
     yield finding('info', 'members', text, advice)
     return
   }

@@ -223,7 +223,7 @@ test('a lone node that other machines can reach bootstraps only if it is told to
   const cluster = await waiting({ nodes: 1 })
   await cluster.time.advance(60_000)
   assert.deepEqual(idsOf(cluster), [null])
-  assert.match(cluster.nodeAt(0).lifecycle.unreadiness, /run `anneal init`/)
+  assert.match(cluster.nodeAt(0).lifecycle.unreadiness, /run `anneal init`.*mount its volume/)
   await cluster.settle(cluster.nodeAt(0).founding.init())
   await assertOneCluster(cluster)
 })
