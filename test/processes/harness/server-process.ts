@@ -91,7 +91,7 @@ export class ServerProcess {
       data,
       http,
       peer,
-      seeds: seeds.join(','),
+      ...(seeds.length > 0 && { seeds: seeds.join(',') }),
       ...(this.configFile !== null && { config: this.configFile }),
       ...(redis && { redis })
     })

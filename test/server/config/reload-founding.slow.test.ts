@@ -41,10 +41,6 @@ class ConfiguredHost extends HostProcess {
     await this.until('has reloaded', () => outcome() !== undefined)
     assert.equal(outcome()?.msg, 'reloaded the settings')
   }
-
-  protected override launch(args: readonly string[], env: Readonly<Record<string, string>>) {
-    return super.launch(args.toSpliced(args.indexOf('--seeds'), 2), env)
-  }
 }
 
 test('a reload ends the warnings of a cluster that has grown from one node', async (t) => {
