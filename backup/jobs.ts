@@ -33,6 +33,8 @@ export interface JobsOptions extends ArchiveDefaults {
   readonly log: Log
   /** The absolute path of the directory that holds the data of this node's host. */
   readonly dataDirectory: string
+  /** The name of a file that shows a data directory of any other node on this machine. */
+  readonly dataMarker: string
   /** Called when a job starts and when it ends. */
   readonly onChange: (job: Job) => void
 }
@@ -110,7 +112,7 @@ export class Jobs {
   /** Starts a backup. Errors: `bad_parameter`, `overloaded`, `not_ready`. */
   create(request: CreateBackupRequest): Job {
     if (request.keep !== undefined) checkKeepRule(request.keep)
-    const { source, knownTargets, dataDirectory, settings } = this.#options
+    const { source, knownTargets, dataDirectory, dataMarker, settings } = this.#options
     if (request.unencrypted && request.key !== undefined)
       throw new AnnealError('bad_parameter', 'give either a key or unencrypted, but not both')
     const key = request.unencrypted ? null : (request.key ?? settings.key)
@@ -123,9 +125,9 @@ export class Jobs {
         await source.catchUp()
         checkMayBePlain(archive, knownTargets)
       }
-      if (await archive.target.isInside?.(dataDirectory)) {
+      if (await archive.target.isInside?.(dataDirectory, dataMarker)) {
         throw backupFailed(
-          `${job.target} is inside the node's data directory, so its backups would be lost with the data; choose a target on another disk or volume`
+          `${job.target} is inside a node's data directory, so its backups would be lost with the data; choose a target on another disk or volume`
         )
       }
       return createBackup(context, { source, knownTargets }, request)

@@ -11,7 +11,7 @@ import {
   unlink,
   writeFile
 } from 'node:fs/promises'
-import { basename, dirname, join, sep } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { AnnealError, checkInput, codeOf, DecodeError, messageOf } from '../../core/errors.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
 import {
@@ -124,9 +124,12 @@ export class DirectoryTarget implements Target {
     })
   }
 
-  async isInside(directory: string): Promise<boolean> {
+  async isInside(directory: string, marker: string): Promise<boolean> {
     const [own, other] = await Promise.all([withoutLinks(this.name), withoutLinks(directory)])
-    return join(own, sep).startsWith(join(other, sep))
+    for (let above = own; ; above = dirname(above)) {
+      if (above === other || (await lstat(join(above, marker)).catch(() => null))) return true
+      if (above === dirname(above)) return false
+    }
   }
 
   async #attempt<T>(verb: string, path: string, work: (file: string) => Promise<T>): Promise<T> {

@@ -34,8 +34,11 @@ export interface Target {
   write(path: FilePath, content?: Uint8Array): Promise<void>
   /** Deletes a file, and ignores a missing one. It works after a cancel too, so that a lock can be released. */
   remove(path: FilePath): Promise<void>
-  /** Whether the target lies in this directory, whatever links lead to them. Only a target on this machine has the method. */
-  isInside?(directory: string): Promise<boolean>
+  /**
+   * Whether the target lies in this directory, or in any that has a file named `marker`, whatever links lead to them. Only a
+   * target on this machine has the method.
+   */
+  isInside?(directory: string, marker: string): Promise<boolean>
 }
 
 /** Throws `backup_failed` if a listing has found more files than the folder may have. */

@@ -51,6 +51,7 @@ import { changeBucket } from '../data/change-bucket.ts'
 import type { Requests } from '../data/open-requests.ts'
 import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
+import { formatCopyFile } from '../process/directory-format.ts'
 import { transferMs } from '../process/request-memory.ts'
 import { ownRequest, RequestDeadline } from '../process/request-record.ts'
 import { survivorsOf } from '../quorum/write/set-siblings.ts'
@@ -127,6 +128,7 @@ export function openNodeBackup(needs: BackupNeeds): NodeBackup {
   const jobs: Jobs = new Jobs({
     log,
     dataDirectory: hostDirectoryOf(needs.ports.config.node.data),
+    dataMarker: formatCopyFile,
     settings: parts.settings,
     environment: parts.environment,
     readFile: parts.readFile,

@@ -16,8 +16,10 @@ const lastReleaseFormat = 12
 /** The format of releases 0.3.0 and 0.4.0. This release reads all forms from this one on. */
 const oldestFormat = 8
 
+/** Every data directory has this file, and hardly any other directory has. */
+export const formatCopyFile = 'format.copy'
 /** Either file is enough, so that damage to one does not keep the node from starting. */
-const formatFiles = ['format', 'format.copy']
+const formatFiles = ['format', formatCopyFile]
 /** The database, and the copies that a salvage leaves beside it. */
 const databasePattern = /^db(\.|$)/
 

@@ -150,7 +150,7 @@ function backupTests(cluster: ComposeCluster): void {
     assert.doesNotMatch(refused.stderr, /systemd/)
     const amongData = await backUp('/var/lib/anneal/backups')
     assert.equal(amongData.code, 1)
-    assert.match(amongData.stderr, /inside the node's data directory/)
+    assert.match(amongData.stderr, /inside a node's data directory/)
   })
 }
 

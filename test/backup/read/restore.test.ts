@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { mkdir, readdir, symlink } from 'node:fs/promises'
 import { test } from 'node:test'
+import { claimDirectory } from '../../../server/process/directory-format.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import { Watcher } from '../../simulator/workload/watcher.ts'
 import { memoryTarget } from '../../simulator/world/memory-target.ts'
@@ -82,15 +83,16 @@ test('a restore cancels the scheduled backup that is running', async () => {
 test("a backup into a node's data directory is refused, also through a link", async (t) => {
   const [cluster, root] = [await OperatedCluster.start({ keys: 1 }), temporaryTarget(t)]
   await mkdir(`${root}/n1`, { recursive: true })
+  await claimDirectory(`${root}/n2`)
   await symlink(`${root}/n1`, `${root}/link`)
   await cluster.kill('n1')
   cluster.host('n1').changeSettings([`node.data=${root}/n1`])
   await cluster.startNodes('n1')
   const { jobs } = cluster.node('n1').backup
-  for (const folder of ['n1', 'n1/backups', 'link/new/backups']) {
+  for (const folder of ['n1', 'n1/backups', 'n2/backups', 'link/new/backups']) {
     const { state, reason } = await finish(cluster, jobs.create({ target: `${root}/${folder}` }))
     assert.equal(state, 'failed')
-    assert.match(reason ?? '', /inside the node's data directory/)
+    assert.match(reason ?? '', /inside a node's data directory/)
   }
   assert.deepEqual(await readdir(`${root}/n1`), [])
   await create(cluster, { target: `${root}/n1-backups` })
