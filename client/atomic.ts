@@ -53,10 +53,8 @@ export interface AtomicBucket<T> {
   readonly backoff: Backoff
 }
 
-/** An atomic write cannot name metadata, so its keys keep theirs. */
-type AtomicPutOptions = Omit<EditOptions, 'meta'>
 /** The last write of each key. Null is a delete. A schema may be asynchronous, so the JSON of a put is a promise. */
-type Writes = Map<string, (AtomicPutOptions & { readonly json: Promise<string> }) | null>
+type Writes = Map<string, (EditOptions & { readonly json: Promise<string> }) | null>
 
 /** The values that some keys had at one instant. Null means that a key had none. */
 type Snapshot = ReadonlyMap<string, Sibling | null>
@@ -95,7 +93,7 @@ export class AtomicWrite<T> {
   }
 
   /** Stores a value. A key whose ETag is checked keeps what the options do not name. */
-  put(key: string, value: T, options: AtomicPutOptions = {}): this {
+  put(key: string, value: T, options: EditOptions = {}): this {
     this.#writes.set(key, putOf(this.#bucket, key, value, options))
     return this
   }
@@ -224,7 +222,7 @@ export class Transaction<T> {
   }
 
   /** Stores a value when the transaction commits. A key that the transaction has read keeps what the options do not name. */
-  put(key: string, value: T, options: AtomicPutOptions = {}): void {
+  put(key: string, value: T, options: EditOptions = {}): void {
     this.#refuseIfEnded()
     this.#writes.set(key, putOf(this.#bucket, key, value, options))
   }
@@ -288,13 +286,13 @@ function checkOnlyKey(method: string, key: string, others: readonly unknown[]): 
   checkNoMore(method, others)
 }
 
-function putOf<T>(bucket: AtomicBucket<T>, key: string, value: T, options: AtomicPutOptions) {
+function putOf<T>(bucket: AtomicBucket<T>, key: string, value: T, options: EditOptions) {
   checkKeys([key])
-  checkOptions(options, 'ttlSeconds', 'contentType')
+  checkOptions(options, 'ttlSeconds', 'contentType', 'meta')
   const json = bucket.encode(key, value)
   // The commit reports an invalid value.
   json.catch(() => {})
-  return { json, ttlSeconds: options.ttlSeconds, contentType: options.contentType }
+  return { ...options, json }
 }
 
 /** Waits for the reads of some keys. */
@@ -378,7 +376,9 @@ async function attempt<T>(
     const old = found.get(key)
     const ifNew = { contentType: 'application/json', ttlSeconds: bucket.ttlSeconds }
     const { contentType, ttlSeconds: ttl, keepTtl } = editOf(old ? [old] : [], put, ifNew)
-    return { op: 'put', key, value, contentType, ttl, keepTtl }
+    // The cluster keeps the metadata by itself.
+    const meta = put.meta instanceof Map ? Object.fromEntries(put.meta) : put.meta
+    return { op: 'put', key, value, contentType, ttl, keepTtl, meta }
   })
   const body = {
     checks: checks.map(({ key, etag }) =>

@@ -6,6 +6,7 @@
 import { assert } from '../../core/assert.ts'
 import { ByteReader, compareBytes } from '../../core/bytes.ts'
 import { AnnealError, badBody, notReady, withDetails } from '../../core/errors.ts'
+import { fullIntentsLevel } from '../../core/feature-level.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { keyText } from '../../core/key-text.ts'
 import { atomicKeysMax, atomicValueBytesMax } from '../../core/limits.ts'
@@ -22,7 +23,13 @@ import { checkArrival } from '../paxos/late-arrival.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
 import type { Body } from '../peers/requests.ts'
 import { checkContentType, checkValueSize } from '../quorum/write/value-limits.ts'
-import { type AtomicCall, type CallOutcome, hasWrites, type KeyPart } from './atomic-call.ts'
+import {
+  type AtomicCall,
+  type CallOutcome,
+  hasWrites,
+  type KeyPart,
+  type KeyPut
+} from './atomic-call.ts'
 import { answerOfOutcome, forwardCall, forwardedCallOf, substituteFor } from './forward-call.ts'
 import type { Intent } from './intent-codec.ts'
 import { IntentResolver } from './intent-resolver.ts'
@@ -59,6 +66,7 @@ interface AtomicPut {
   readonly ttlSeconds?: number | undefined
   /** See `KeyPart`. It needs one ETag in `ifMatch`. */
   readonly keepsExpiry?: boolean | undefined
+  readonly meta?: KeyPut['meta']
 }
 
 /** A part that still has the TTL as the client has given it. */
@@ -191,7 +199,9 @@ export class AtomicWrites {
     } catch (thrown) {
       throw notApplied(thrown)
     }
-    const mayForward = request.refusal === undefined && !request.hasLeft?.()
+    // A forwarded call can only keep or remove metadata.
+    const setsMeta = parts.some(({ write }) => write?.meta?.length)
+    const mayForward = request.refusal === undefined && !request.hasLeft?.() && !setsMeta
     const peer = mayForward ? substituteFor(this.context, call) : null
     const forwarded = peer === null ? null : await forwardCall(this.context, peer, call)
     const outcome = forwarded ?? (await this.#coordinate(call, request.refusal))
@@ -425,6 +435,10 @@ export class AtomicWrites {
     if (!write) return { key, conditions, write }
     if (write.keepsExpiry && !oneEtag.test(conditions?.ifMatch ?? ''))
       throw badBody('a put with keepTtl needs the ETag of its key in ifMatch: read the key first')
+    if (write.meta !== undefined && this.context.cluster.featureLevel < fullIntentsLevel)
+      throw badBody(
+        `a put with meta needs feature level ${fullIntentsLevel}: finish the upgrade of the cluster, or leave meta out`
+      )
     const ttlSeconds = write.ttlSeconds ?? this.context.cluster.propertiesOf(bucket).ttlSeconds
     return { key, conditions, write: { ...write, ttlMs: Math.ceil(1000 * (ttlSeconds ?? 0)) } }
   }
@@ -481,7 +495,8 @@ function fingerprintOf(parts: readonly GivenPart[]): number {
     conditions?.ifMatch,
     conditions?.ifNoneMatch,
     write ? [write.value.length, write.contentType, write.ttlSeconds] : String(write),
-    ...(write?.keepsExpiry ? ['keepTtl'] : [])
+    ...(write?.keepsExpiry ? ['keepTtl'] : []),
+    ...(write?.meta ? [write.meta] : [])
   ])
   const values = parts.flatMap(({ write }) => (write ? [write.value] : []))
   return new ByteReader(checksum64(Buffer.from(JSON.stringify(fields)), ...values)).uint32()

@@ -56,7 +56,8 @@ for (const [key, edit] of Object.entries(edits)) {
     await edit(key, {})
     const lasting = { ...before, contentType: 'text/plain', expires: null }
     assert.deepEqual(await stateOf(key), lasting)
-    if (!key.startsWith('update')) return assert.rejects(edit(key, { meta: {} }), /unknown option/)
+    await edit(key, { meta: new Map([['editor', 'Bób']]) })
+    assert.deepEqual(await stateOf(key), { ...lasting, meta: { editor: 'Bób' } })
     await edit(key, { meta: {} })
     assert.deepEqual(await stateOf(key), { ...lasting, meta: {} })
   })

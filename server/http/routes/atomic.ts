@@ -5,6 +5,7 @@ import type { Conditions } from '../../data/conditions.ts'
 import type { App } from '../http-context.ts'
 import { idempotencyKeyOf } from '../kv/idempotency-key.ts'
 import { decodeValue } from '../kv/json-values.ts'
+import { metaOfJson } from '../kv/meta-headers.ts'
 import { readResult } from '../kv/read-result.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { defaultContentType, jsonWithList } from '../kv/value-formats.ts'
@@ -84,9 +85,17 @@ function partsOf({ checks = [], ops = [] }: AtomicBody): Map<string, AtomicPart>
   return parts
 }
 
-function writeOf({ op, key, value, contentType, ttl, keepTtl }: Operation): AtomicPart['write'] {
+function writeOf({
+  op,
+  key,
+  value,
+  contentType,
+  ttl,
+  keepTtl,
+  meta
+}: Operation): AtomicPart['write'] {
   if (op === 'delete') {
-    if ([value, contentType, ttl, keepTtl].every((field) => field === undefined)) return null
+    if ([value, contentType, ttl, keepTtl, meta].every((field) => field === undefined)) return null
     throw badBody(`the delete of the key ${quoted(key)} takes no value, contentType or ttl`)
   }
   if (value === undefined)
@@ -95,7 +104,8 @@ function writeOf({ op, key, value, contentType, ttl, keepTtl }: Operation): Atom
     value: decodeValue(value, `the key ${quoted(key)}`),
     contentType: contentType ?? defaultContentType,
     ttlSeconds: ttl ?? undefined,
-    keepsExpiry: keepTtl
+    keepsExpiry: keepTtl,
+    meta: meta && metaOfJson(meta)
   }
 }
 

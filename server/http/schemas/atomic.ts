@@ -27,6 +27,7 @@ const write = Type.Object(
       value: text('base64'),
       contentType: anyText,
       ttl: nullable(ttlSchema),
+      meta: Type.Record(anyText, anyText, { 'x-takes': 'a JSON object of strings' }),
       keepTtl: yesOrNo('Keep the expiry of the value whose ETag is in ifMatch'),
       ...conditions
     }).properties

@@ -128,7 +128,6 @@ for edit in edits:
     assert (numbers.get("draft").value, state("draft")) == (2, before)
     edit("draft", ttl=0, content_type="text/plain")
     assert state("draft") == (None, "text/plain", {"owner": "ada"})
-for edit in edits[:2]:
     before = draft("draft")
     edit("draft", meta={})
     assert state("draft") == (*before[:2], {})

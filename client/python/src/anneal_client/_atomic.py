@@ -25,11 +25,12 @@ _SNAPSHOT_SECONDS = 10
 
 @dataclass(frozen=True)
 class _Put:
-    """The JSON of a value, and what its put names. An atomic write cannot name metadata."""
+    """The JSON of a value, and what its put names."""
 
     data: bytes
     ttl: int | None
     content_type: str | None
+    meta: Mapping[str, str] | None
 
 
 _Check: TypeAlias = tuple[str, str | None]
@@ -240,6 +241,8 @@ def _operation_of(bucket: Typed[Any], key: str, put: _Put | None, old: Value | N
         "contentType": put.content_type or (old.content_type if old else "application/json"),
         "ttl": seconds_of(expiry["ttl"]),
         **({"keepTtl": True} if "keep_ttl" in expiry else {}),
+        # The cluster keeps the metadata by itself.
+        **({} if put.meta is None else {"meta": dict(put.meta)}),
     }
 
 
@@ -279,10 +282,16 @@ class _BaseAtomicWrite(Generic[V]):
 
     @checked
     def put(
-        self: _Self, key: str, value: V, *, ttl: Ttl | None = None, content_type: str | None = None
+        self: _Self,
+        key: str,
+        value: V,
+        *,
+        ttl: Ttl | None = None,
+        content_type: str | None = None,
+        meta: Mapping[str, str] | None = None,
     ) -> _Self:
         """Stores a value. A key whose entry is checked keeps what the arguments do not name."""
-        self._writes[key] = _Put(self._bucket.encode(key, value), seconds_of(ttl), content_type)
+        self._writes[key] = _Put(self._bucket.encode(key, value), seconds_of(ttl), content_type, meta)
         return self
 
     @checked
@@ -341,10 +350,18 @@ class _BaseTransaction(Generic[V]):
         self._has_ended = False
 
     @checked
-    def put(self, key: str, value: V, *, ttl: Ttl | None = None, content_type: str | None = None) -> None:
+    def put(
+        self,
+        key: str,
+        value: V,
+        *,
+        ttl: Ttl | None = None,
+        content_type: str | None = None,
+        meta: Mapping[str, str] | None = None,
+    ) -> None:
         """Stores a value at the commit. A key that was read keeps what the arguments do not name."""
         self._refuse_if_ended()
-        self._writes[key] = _Put(self._bucket.encode(key, value), seconds_of(ttl), content_type)
+        self._writes[key] = _Put(self._bucket.encode(key, value), seconds_of(ttl), content_type, meta)
 
     @checked
     def delete(self, key: str) -> None:
