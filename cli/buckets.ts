@@ -3,11 +3,9 @@ import type { BucketProperties, NamedBucket } from '../client/index.ts'
 import { showSize } from '../core/wording.ts'
 import { parseByteSize } from '../server/config/byte-size.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
-import { failedExit } from './common/exit.ts'
 import { printable, showCount, showDuration, table } from './common/format.ts'
 import { quorumOption, timeToLive } from './common/options.ts'
 import { requireConfirmation } from './common/require-confirmation.ts'
-import { describeUnknownBucket, isUnknownBucket } from './common/unknown-bucket.ts'
 
 type BucketOptions = Partial<BucketProperties> & { readonly reset?: boolean }
 
@@ -63,7 +61,7 @@ export function registerBucket(program: CliCommand): void {
   addCommand(command, 'drop', {
     summary: 'delete a bucket with all its keys and properties',
     details:
-      'The command asks before it drops the bucket. The keys are gone at once, and the nodes free their space in the background. Only a backup can bring them back. The exit code is 1 if the bucket had neither keys nor properties.',
+      'The command asks before it drops the bucket. The keys are gone at once, and the nodes free their space in the background. Only a backup can bring them back.',
     examples: ['bucket drop tenant-17', 'bucket drop tenant-17 --yes']
   })
     .argument('<bucket>', 'the bucket name')
@@ -77,10 +75,7 @@ export function registerBucket(program: CliCommand): void {
             `Drop ${name} with all its keys?`,
             `${name} was not dropped`
           )
-        // A bucket that has only tombstones looks unknown too, or cannot be searched in time. So the drop happens in any case.
-        const wasUnknown = await isUnknownBucket(client, bucket).catch(() => false)
         await client.dropBucket(bucket)
-        if (wasUnknown) throw failedExit(describeUnknownBucket(bucket))
         await print({ bucket, dropped: true }, () => `dropped ${name}\n`)
       }
     )

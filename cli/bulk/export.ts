@@ -1,11 +1,10 @@
 import { setImmediate as nextTick } from 'node:timers/promises'
-import type { ListedItem, ListOptions } from '../../client/index.ts'
+import type { AnnealClient, ListedItem, ListOptions } from '../../client/index.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
-import { showCount } from '../common/format.ts'
+import { printable, showCount } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import { clearLine, notify } from '../common/terminal.ts'
-import { describeUnknownBucket, isUnknownBucket } from '../common/unknown-bucket.ts'
 import { formatLine } from './line-format.ts'
 import { firstCall, pagesOfKeys } from './retry.ts'
 
@@ -65,10 +64,19 @@ async function exportBucket(
     if (showsProgress) terminal.err(clearLine)
   }
   if (keys === 0 && !options.allowEmpty && (await isUnknownBucket(client, bucket)))
-    throw failedExit(`${describeUnknownBucket(bucket)}, and --allow-empty exports it all the same`)
+    throw failedExit(
+      `there is no bucket ${printable(bucket)} with keys or properties; \`anneal buckets\` lists the others, and --allow-empty exports it all the same`
+    )
   if (!terminal.isOutClosed()) await terminal.out(formatLine({ bucket, type }, last, false))
   if (terminal.isOutClosed()) throw failedExit('the export is incomplete: its output was closed')
   notify(terminal, `exported ${showCount(keys, 'key')} of ${bucket}`)
+}
+
+/** Whether a bucket has neither keys nor properties. A bucket need not be created, so this is the only sign of a misspelt name. */
+async function isUnknownBucket(client: AnnealClient, name: string): Promise<boolean> {
+  if ((await client.buckets()).some(({ bucket }) => bucket === name)) return false
+  // The list comes from counters, which may lack the first keys of a bucket.
+  return (await client.keys(name, { limit: 1 }).next()).done === true
 }
 
 /** Fetches the next item while the caller works on one. */

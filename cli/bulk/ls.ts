@@ -1,10 +1,8 @@
 import type { ListOptions } from '../../client/index.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
-import { failedExit } from '../common/exit.ts'
 import { joinLines, printable } from '../common/format.ts'
 import { quorumOption, wholeNumber } from '../common/options.ts'
 import { notify, showJson } from '../common/terminal.ts'
-import { describeUnknownBucket, isUnknownBucket } from '../common/unknown-bucket.ts'
 import { pagesOfKeys } from './retry.ts'
 
 const pageKeysMax = 5000
@@ -13,7 +11,7 @@ export function registerLs(program: CliCommand): void {
   addCommand(program, 'ls', {
     summary: 'list the keys of a bucket',
     details:
-      'The keys are sorted in byte order. --start and --end keep their meaning with --reverse. The exit code is 1 if the bucket has neither keys nor properties.',
+      'The keys are sorted in byte order. --start and --end keep their meaning with --reverse.',
     examples: [
       'ls users',
       'ls orders --prefix ada/ --reverse --limit 20',
@@ -50,8 +48,6 @@ async function list({ client, options, terminal }: Invocation<ListOptions>, buck
     else await terminal.out(joinLines(keys.map(printable)))
     if (found > limit || terminal.isOutClosed()) break
   }
-  if (found === 0 && (await isUnknownBucket(client, bucket)))
-    throw failedExit(describeUnknownBucket(bucket))
   const more = found > limit
   if (options.json) return terminal.out(showJson({ bucket, keys: pages.flat(), more }))
   if (more) notify(terminal, `there are more keys than --limit ${limit}`)

@@ -9,7 +9,8 @@ export function refuseUnsetVariables(command: Command): void {
   const flags = command.options.flatMap(({ long, short }) => [long, short])
   for (const option of command.options) {
     const values: unknown[] = [command.getOptionValue(option.attributeName())].flat()
-    if (values.includes(''))
+    // The first node of a cluster may have no seeds.
+    if (values.includes('') && option.long !== '--seeds')
       throw usageExit(`${option.long} is empty: give it a value, or leave it out`)
     const flag = values.find((value) => typeof value === 'string' && flags.includes(value))
     if (flag !== undefined) throw usageExit(`${option.long} needs a value before ${flag}`)

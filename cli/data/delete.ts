@@ -1,6 +1,4 @@
 import { addCommand, type CliCommand } from '../common/command.ts'
-import { failedExit } from '../common/exit.ts'
-import { describeUnknownBucket, isUnknownBucket } from '../common/unknown-bucket.ts'
 import { addWriteOptions, type ReadThenWriteOptions, readThenWrite } from './read-then-write.ts'
 
 export function registerDelete(program: CliCommand): void {
@@ -16,8 +14,6 @@ export function registerDelete(program: CliCommand): void {
       return readThenWrite(write, bucket, key, async (context) => {
         // A delete without a context would remove versions that were written after the read.
         if ((context ?? ifMatch) === undefined && !blind) {
-          if (await isUnknownBucket(write.client, bucket))
-            throw failedExit(describeUnknownBucket(bucket))
           return { text: `there is no ${bucket}/${key}: nothing was deleted` }
         }
         const result = await write.client.delete(bucket, key, { context, w, ifMatch })

@@ -27,7 +27,7 @@ export function registerPut(program: CliCommand): void {
     ]
   })
     .keyArguments()
-    .argument('<value>', 'the value, or - to read it from stdin')
+    .argument('[value]', 'the value; read from stdin if it is - or omitted')
     .option('--allow-empty', 'accept a value of 0 bytes')
     .option('--if-absent', 'only if the key has no value; needs a consistent bucket')
     .option('--content-type <type>', `stored with the value (default: unchanged, or ${plainText})`)

@@ -168,19 +168,15 @@ test('an unset variable or a misspelt bucket fails, and changes nothing', async 
     [2, ['import', '--into', '--if-absent']],
     [2, ['backup', 'restore', '/backups', '--bucket', 'slips', '--prefix', '', '--yes']],
     [2, ['backup', 'restore', '/backups', '--bucket', 'slips', '--into', '--dry-run']],
-    [1, ['export', 'silps']],
-    [1, ['ls', 'silps']],
-    [1, ['delete', 'silps', 'ada']],
-    [1, ['bucket', 'drop', 'silps', '--yes']]
+    [1, ['export', 'silps']]
   ] as const
   for (const [code, args] of slips) {
     const { exitCode, stdout } = await anneal(n1, ...args)
     assert.deepEqual([exitCode, stdout], [code, ''], args.join(' '))
   }
-  // In a loop, the input of the command is the rest of the loop's list.
-  const inLoop = await run(['put', 'slips', 'ada', '--node', n1], { stdin: 'bob\neve\n' })
-  assert.equal(inLoop.exitCode, 2)
   assert.equal((await anneal(n1, 'get', 'slips', 'ada')).stdout, 'milk')
+  await run(['put', 'slips', 'ada', '--node', n1], { stdin: 'piped' })
+  assert.equal((await anneal(n1, 'get', 'slips', 'ada')).stdout, 'piped')
   await anneal(n1, 'put', 'slips', 'ada', '', '--allow-empty')
   assert.deepEqual(await anneal(n1, 'get', 'slips', 'ada'), { exitCode: 0, stdout: '', stderr: '' })
 })

@@ -1,14 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { nodeUrls } from '../../cli/common/command.ts'
-import {
-  sendJson,
-  sendMissing,
-  sendProblem,
-  sendSiblings,
-  sendValue,
-  startFakeNode
-} from './fake-node.ts'
+import { sendMissing, sendProblem, sendSiblings, sendValue, startFakeNode } from './fake-node.ts'
 import { run } from './fake-terminal.ts'
 
 test('get writes the bytes of the value and nothing else', async (t) => {
@@ -189,8 +182,7 @@ test('put reports the siblings that it replaces', async (t) => {
 
 test('delete sends no request if its read finds nothing', async (t) => {
   const node = await startFakeNode(t, (request, response) => {
-    if (request.url.startsWith('/buckets')) sendJson(response, 200, { buckets: [{ bucket: 'b' }] })
-    else if (request.method === 'GET') sendMissing(response)
+    if (request.method === 'GET') sendMissing(response)
     else response.writeHead(204, { 'causal-context': 'c', etag: '"e"' }).end()
   })
   const { stdout, exitCode } = await run(['delete', 'b', 'k', '--node', node.url])
