@@ -73,7 +73,7 @@ interface AtomicPut {
 type GivenPart = KeyPart & AtomicPart
 
 /** The first attempt of a call is as fast as it can be. A later one locks the keys one after the other, and waits in line for each. */
-export type Turn = 'first' | 'later'
+export type AttemptTurn = 'first' | 'later'
 
 /** The locks of one attempt. `tokens` are those of the keys after the anchor. */
 export interface Locks {
@@ -238,10 +238,10 @@ export class AtomicWrites {
   /** Makes attempts until half of the time is over. Between two of them, the call holds no lock. */
   async untilNoConflict(
     call: AtomicCall,
-    attempt: (turn: Turn) => Promise<CallOutcome>
+    attempt: (turn: AttemptTurn) => Promise<CallOutcome>
   ): Promise<CallOutcome> {
     const { deadline } = call.request
-    for (let turn: Turn = 'first'; ; turn = 'later') {
+    for (let turn: AttemptTurn = 'first'; ; turn = 'later') {
       const outcome = await attempt(turn)
       if (outcome.kind !== 'conflict') return outcome
       this.counters.conflicts++
@@ -275,7 +275,7 @@ export class AtomicWrites {
   /** Like `untilNoConflict`, after the earlier calls of this node that write the same keys. */
   async inTurn(
     call: AtomicCall,
-    attempt: (turn: Turn) => Promise<CallOutcome>
+    attempt: (turn: AttemptTurn) => Promise<CallOutcome>
   ): Promise<CallOutcome> {
     const entered: string[] = []
     let hasWaited = false
@@ -322,7 +322,7 @@ export class AtomicWrites {
   /** Locks the anchor, then the other keys, and calls `decide`. The keys are released in the background, and applied after an own commit. */
   async withLocks(
     call: AtomicCall,
-    turn: Turn,
+    turn: AttemptTurn,
     decide: (locks: Locks) => Promise<CallOutcome>
   ): Promise<CallOutcome> {
     const { anchor, parts } = call
@@ -462,7 +462,7 @@ function callOf(given: readonly GivenPart[], request: Started<WriteRequest>): At
  */
 async function lockOthers(
   others: readonly KeyPart[],
-  turn: Turn,
+  turn: AttemptTurn,
   lock: (part: KeyPart, place: number, kind: LockKind) => Promise<bigint | CommitFailure>
 ): Promise<bigint[] | CommitFailure> {
   if (turn === 'first') {

@@ -18,39 +18,16 @@ import type { PaxosContext } from '../paxos/paxos-context.ts'
 import { reservedRead, withheldBytesOf } from '../paxos/reserved-read.ts'
 import type { RequestRecord } from '../process/request-record.ts'
 import type { AtomicCall, CallOutcome, KeyPart } from './atomic-call.ts'
-import { type AtomicWrites, proven, type Turn } from './atomic-writes.ts'
+import { type AtomicWrites, type AttemptTurn, proven } from './atomic-writes.ts'
+import {
+  type Computation,
+  type Computed,
+  type ComputedKey,
+  type LackOfRoom,
+  unwrittenKey
+} from './computation.ts'
 import { forwardCall, substituteFor } from './forward-call.ts'
 import { holds, stageCommand } from './steps.ts'
-
-/** A key as a computation finds it. A key that it does not read looks as if it had never been written. */
-export interface FoundKey {
-  readonly value: Value | null
-  readonly revision: bigint
-}
-
-export interface Computed {
-  /** For each key its new value, null for a delete, or undefined if it stays as it is. */
-  readonly nexts: readonly (Value | null | undefined)[]
-  readonly result: Uint8Array
-  /** See `Effect.restsOnTime`. */
-  readonly restsOnTime: boolean
-}
-
-/** The computation has had no effect, and must run again with this much memory. */
-export interface LackOfRoom {
-  readonly neededBytes: number
-}
-
-/** What a caller does to several keys. */
-export interface Computation {
-  /** Distinct keys, at most `atomicKeysMax`. */
-  readonly keys: readonly { readonly name: Buffer; readonly isRead: boolean }[]
-  readonly isReadOnly: boolean
-  /** The memory that the caller has reserved for the values of the keys. */
-  readonly roomBytes: number
-  /** It may be called several times, so it must have no side effect. `found` is in the order of `keys`. */
-  compute(found: readonly FoundKey[], nowMs: number): Promise<Computed | LackOfRoom>
-}
 
 /** A key of a computation. `index` is its place in `Computation.keys`. */
 interface ComputedPart {
@@ -61,11 +38,10 @@ interface ComputedPart {
 
 /** What one attempt has read and computed. */
 interface Draft extends Computed {
-  readonly found: readonly FoundKey[]
+  readonly found: readonly ComputedKey[]
   readonly nowMs: number
 }
 
-export const unwrittenKey: FoundKey = { value: null, revision: 0n }
 const conflict = { kind: 'conflict', place: 0 } as const
 
 /** One run of a computation. */
@@ -98,7 +74,7 @@ export class ComputedWrite {
 
   /** Errors: `conflict`; `not_ready` for a value that needs a higher feature level; those of `compute` and `CommandRouter.run`. */
   async run(): Promise<Pick<Computed, 'result'> | LackOfRoom> {
-    const attempt = (turn: Turn) =>
+    const attempt = (turn: AttemptTurn) =>
       this.#locksFirst(turn) ? this.#lockAndRead() : this.#readAndLock(turn)
     const outcome = await (this.#computation.isReadOnly
       ? this.#atomic.untilNoConflict(this.#call, attempt)
@@ -115,7 +91,7 @@ export class ComputedWrite {
     return this.#context.cluster.featureLevel >= fullIntentsLevel
   }
 
-  #locksFirst(turn: Turn): boolean {
+  #locksFirst(turn: AttemptTurn): boolean {
     const { clock } = this.#context
     // The locks of a slow node would hold up all other clients.
     if (substituteFor(this.#context, this.#call) !== null) return false
@@ -124,7 +100,7 @@ export class ComputedWrite {
     return this.#parts.some(({ isRead }) => isRead) && (turn === 'later' || !clock.isAgreed)
   }
 
-  async #readAndLock(turn: Turn): Promise<CallOutcome> {
+  async #readAndLock(turn: AttemptTurn): Promise<CallOutcome> {
     const { clock } = this.#context
     const startedMs = clock.monotonic()
     const draft = await this.#compute(null)
@@ -196,7 +172,7 @@ export class ComputedWrite {
   }
 
   /** A proposer withholds a large value at first, and gets asked again if all values fit into the reserved memory. */
-  async #read(holdsLocks: boolean): Promise<FoundKey[] | LackOfRoom> {
+  async #read(holdsLocks: boolean): Promise<ComputedKey[] | LackOfRoom> {
     const { roomBytes, keys } = this.#computation
     const found = keys.map(() => unwrittenKey)
     const sizes = keys.map(() => 0)
@@ -218,7 +194,7 @@ export class ComputedWrite {
 }
 
 /** For 0.8.0 peers: their intents hold only small values, and cannot change the metadata. Errors: `not_ready`. */
-function checkSmallAndPlain({ nexts }: Computed, found: readonly FoundKey[]): void {
+function checkSmallAndPlain({ nexts }: Computed, found: readonly ComputedKey[]): void {
   const hasMeta = (value?: Value | null) => Boolean(value?.meta.length)
   const isUnfit = (next: Value | null | undefined, i: number) =>
     next && (next.bytes.length > atomicValueBytesMax || hasMeta(next) || hasMeta(found[i]?.value))
@@ -234,7 +210,7 @@ function callOf(parts: readonly KeyPart[], request: RequestRecord, isTimed = fal
   return { anchor, parts, identity: undefined, request, isTimed }
 }
 
-function foundIn({ result, revision }: CommandReply): FoundKey {
+function foundIn({ result, revision }: CommandReply): ComputedKey {
   const [version] = result.length === 0 ? [] : decodeObject(result)
   if (!version?.value) return { value: null, revision }
   const { value: bytes, contentType, meta, expiresAtMs } = version

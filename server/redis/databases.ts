@@ -11,7 +11,7 @@ import {
   type Computed,
   type LackOfRoom,
   unwrittenKey
-} from '../atomic/computed-write.ts'
+} from '../atomic/computation.ts'
 import { type Grant, hasRole } from '../cluster/access/permissions.ts'
 import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
 import { bucketOf, databaseBuckets } from '../cluster/buckets/database-buckets.ts'

@@ -41,7 +41,7 @@ const levelCount = 7
 /** A compaction reads one table and its overlaps in the next level, which has ten times as many tables. */
 const tablesPerCompaction = 12
 const belowAllKeys = Buffer.of(0)
-export const bufferEncodings = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
+const bufferEncodings = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
 
 /** Opens or creates a LevelDB. Errors: `internal`, with advice for the operator. */
 export async function openLevel(

@@ -100,6 +100,7 @@ const valueFiles = new Set([
   'backup/job.ts',
   'ring/membership/host-names.ts',
   'ring/replication.ts',
+  'server/atomic/computation.ts',
   'server/cluster/access/permissions.ts',
   'server/cluster/access/token-record.ts',
   'server/cluster/buckets/bucket-record.ts',

@@ -5,7 +5,7 @@ import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError } from '../../../core/errors.ts'
 import { receiptsBytesMax, valueBytesCeiling } from '../../../core/limits.ts'
 import { increaseCount } from '../../../core/maps.ts'
-import type { FoundKey } from '../../atomic/computed-write.ts'
+import type { ComputedKey } from '../../atomic/computation.ts'
 import type { QuotaName } from '../../cluster/buckets/bucket-record.ts'
 import { quotaExceeded } from '../../data/quotas.ts'
 import type { ChangeFunction, Command, Effect, Value } from '../../paxos/command.ts'
@@ -127,7 +127,7 @@ export function listCommand(
 export function runListHere(
   commands: readonly (readonly string[])[],
   options: CommandListOptions,
-  { value, revision }: FoundKey,
+  { value, revision }: ComputedKey,
   nowMs: number
 ): Promise<Effect> {
   return listRunner('write')(value, listCommand(commands, options).argument, { nowMs, revision })

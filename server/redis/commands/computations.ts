@@ -2,7 +2,7 @@
 
 import { noBytes } from '../../../core/bytes.ts'
 import { sumOf } from '../../../core/lists.ts'
-import { type Computation, unwrittenKey } from '../../atomic/computed-write.ts'
+import { type Computation, unwrittenKey } from '../../atomic/computation.ts'
 import { quotaExceeded } from '../../data/quotas.ts'
 import type { Effect } from '../../paxos/command.ts'
 import { storedKeyOf } from '../databases.ts'
@@ -17,7 +17,7 @@ import {
 import { isReadOnlyCommand } from './table.ts'
 
 /** The commands of a transaction on one of its keys. */
-export interface KeyCommands {
+export interface CommandsOnKeys {
   readonly key: string
   readonly commands: readonly (readonly string[])[]
   /** See `CommandListOptions.watchedRevision`. */
@@ -31,7 +31,7 @@ export type ComputationOptions = Omit<CommandListOptions, 'watchedRevision' | 'r
 
 /** Runs the commands of each key. The replies are in the order of `parts`. */
 export function transactionOf(
-  parts: readonly KeyCommands[],
+  parts: readonly CommandsOnKeys[],
   options: ComputationOptions
 ): Computation {
   return {
@@ -60,7 +60,7 @@ export function transactionOf(
 }
 
 /** A plain SET replaces any value. So an MSET reads nothing, and no other write makes it start again. */
-function needsValue({ commands, watchedRevision }: KeyCommands): boolean {
+function needsValue({ commands, watchedRevision }: CommandsOnKeys): boolean {
   const isPlainSet = (words: readonly string[]) => words[0] === 'set' && words.length === 3
   return watchedRevision !== undefined || !commands.every(isPlainSet)
 }

@@ -2,7 +2,7 @@ import { assert } from '../../../core/assert.ts'
 import { AnnealError, notReady } from '../../../core/errors.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { getOrCreate } from '../../../core/maps.ts'
-import type { Computed, LackOfRoom } from '../../atomic/computed-write.ts'
+import type { Computed, LackOfRoom } from '../../atomic/computation.ts'
 import { bucketOf } from '../../cluster/buckets/database-buckets.ts'
 import type { Ticket } from '../../gateway/admission-ticket.ts'
 import { costOfBytes, slowScriptCost } from '../../gateway/token-rates.ts'
@@ -14,7 +14,7 @@ import {
   neededReplyBytes,
   repliesOf
 } from '../commands/command-list.ts'
-import { type KeyCommands, renameOf, transactionOf } from '../commands/computations.ts'
+import { type CommandsOnKeys, renameOf, transactionOf } from '../commands/computations.ts'
 import { isScript } from '../commands/table.ts'
 import type { Databases } from '../databases.ts'
 import { replyTooLarge } from '../error-replies.ts'
@@ -31,7 +31,7 @@ export interface KeyWork {
   readonly kind: 'command' | 'transaction' | 'rename'
   readonly database: number
   /** One for each key. Only a transaction or a rename has several. */
-  readonly parts: readonly KeyCommands[]
+  readonly parts: readonly CommandsOnKeys[]
   readonly isReadOnly: boolean
 }
 

@@ -1,7 +1,7 @@
 import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { sum } from '../../../core/lists.ts'
-import type { Computation } from '../../../server/atomic/computed-write.ts'
+import type { Computation } from '../../../server/atomic/computation.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { gatewayApiOf } from '../../../server/node/node-api.ts'
 import { redisApiOf } from '../../../server/node/redis-api.ts'
