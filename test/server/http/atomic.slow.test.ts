@@ -132,7 +132,11 @@ test('bad input gets a clear error, and has no effect', async () => {
     { ops: [good], checks: many(atomicKeysMax).map((key) => ({ key, ifNoneMatch: '*' })) }
   ]
   for (const body of bodies) expectRefusal(await atomic(body), 400, 'bad_body')
-  expectRefusal(await atomic({ ops: [good] }, { headers: { 'If-Match': '*' } }), 400, 'bad_body')
+  expectRefusal(
+    await atomic({ ops: [good] }, { headers: { 'If-Match': '*' } }),
+    400,
+    'bad_parameter'
+  )
   expectRefusal(await atomic({ ops: [good, put('', 'x')] }), 400, 'bad_key')
   const large = put('k', 'v'.repeat(atomicValueBytesMax))
   expectRefusal(await atomic({ ops: [good, large] }), 413, 'value_too_large')

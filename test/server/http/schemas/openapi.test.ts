@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { createHash } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -97,6 +98,16 @@ function withOneTtl(target: string, body: string): string {
   return /[?&]ttl=/.test(target) ? JSON.stringify({ ...JSON.parse(body), ttl: undefined }) : body
 }
 
+/** A checksum must be that of the body, which no schema can express. */
+function withTrueChecksums(headers: Record<string, string>, body: string) {
+  const md5 = createHash('md5').update(body).digest('base64')
+  return {
+    ...headers,
+    ...('Content-MD5' in headers && { 'Content-MD5': md5 }),
+    ...('Content-Digest' in headers && { 'Content-Digest': `md5=:${md5}:` })
+  }
+}
+
 test('every request that OpenAPI allows gets a documented response', async () => {
   for (const [path, operations] of Object.entries(paths)) {
     if (endless.has(path)) continue
@@ -107,10 +118,10 @@ test('every request that OpenAPI allows gets a documented response', async () =>
           const sent = body.body ? { body: mend(body.body) } : body
           const patch =
             method === 'patch' && body.body ? { body: withOneTtl(target, body.body) } : {}
+          const content = { ...sent, ...patch }
           const answer = await send(url, method.toUpperCase(), target, {
-            headers,
-            ...sent,
-            ...patch
+            headers: withTrueChecksums(headers, content.body ?? ''),
+            ...content
           })
           checkAnswer(`${method} ${target}`, operation, answer)
         }),
