@@ -43,6 +43,9 @@ const rejectionByDoubt: Readonly<Record<TokenDoubt, Rejection>> = {
     'this node has just started and has not compared its tokens with a peer; retry, use another node, or use the root token'
   )
 }
+const lacksRootToken = rejectAsNotReady(
+  'this node has joined a cluster that requires tokens, so it serves no client until it starts with http.auth.rootTokenFile'
+)
 /** An unknown token is compared with this hash, so that it takes as long to refuse as a wrong secret. */
 const noHash = Buffer.alloc(32)
 
@@ -58,6 +61,8 @@ export class Authenticator {
   readonly #clock: Clock
   /** Null on a node without authentication. */
   readonly #root: RootTokens | null
+  /** What every sender is on a node without authentication. */
+  #anyone: Grant | Rejection = openGrant
 
   /** Errors: AnnealError if the root token cannot be read. */
   constructor({ config, clock, log }: NodeEnvironment, admission: AdmissionApi) {
@@ -69,7 +74,7 @@ export class Authenticator {
 
   /** Returns what the sender of an access token may do, or why the token is refused. */
   identify(sent: Credential | null): Grant | Rejection {
-    if (this.#root === null) return openGrant
+    if (this.#root === null) return this.#anyone
     if (sent === null) return missing
     if (this.#root.has(sent.hash)) return rootGrant
     const token = this.#admission.findToken(sent.id)
@@ -79,6 +84,11 @@ export class Authenticator {
     if (state === 'active') return this.#doubt ?? token
     const what = state === 'revoked' ? 'was revoked' : 'has expired'
     return rejection(`the token ${token.name} ${what}: ask for a new one`, token.name)
+  }
+
+  /** Makes a node without authentication refuse every request that would need a token. */
+  endOpenAccess(): void {
+    this.#anyone = lacksRootToken
   }
 
   /** Whether the root token file is unusable, so that the previous root token is in force. */

@@ -59,22 +59,27 @@ export async function checkProtections(config: Config): Promise<void> {
   )
 }
 
+type StoredTokens = readonly { readonly createdBy: string }[]
+
+/** Whether a token was created with another token. One that an open node has created only precedes the securing of a cluster. */
+export function showsSecuredCluster(stored: StoredTokens): boolean {
+  return stored.some(({ createdBy }) => createdBy !== '')
+}
+
 /**
- * Records the protections of the settings. Call it before the node serves a client.
+ * Records the protections of the settings. Call it before the node serves a client. A directory of an earlier release, or a
+ * clone, has no record, so its stored tokens count too.
  *
- * A directory of an earlier release, or a clone, has no record. A stored token that was created with another token shows
- * that its cluster was secured. One that an open node has created does not, because that precedes the securing of a cluster.
- *
- * Errors: ConfigError if such a token shows that the settings would open the directory.
+ * Errors: ConfigError if those show that the settings would open the directory.
  */
 export async function recordProtections(
   config: Config,
-  stored: readonly { readonly createdBy: string }[],
+  stored: StoredTokens,
   log: Log
 ): Promise<void> {
   const { data } = config.node
   const names = await readdir(data)
-  const wasSecured = !names.includes(hadTokens) && stored.some(({ createdBy }) => createdBy !== '')
+  const wasSecured = !names.includes(hadTokens) && showsSecuredCluster(stored)
   const required = protections.filter((one) => one.isOn(config) || (one === tokens && wasSecured))
   const files = required.map(({ file }) => file).concat(required.includes(tokens) ? hadTokens : [])
   try {

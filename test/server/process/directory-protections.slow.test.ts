@@ -84,6 +84,23 @@ test('a directory without a record is protected by the tokens of a secured clust
   assert.deepEqual(await refusal(node, []), ['requires-tokens'])
 })
 
+test('a member that has lost its disk and its root token serves no client', async (t) => {
+  const { tokens } = await plannedNode(t)
+  const cluster = await ClusterProcess.plan({ nodes: 3, partitions: 8, set: ['http.drainMs=0'] })
+  t.after(() => cluster.stop())
+  await Promise.all(cluster.nodes.map((node) => node.start(tokens)))
+  const client = new AnnealClient({ nodes: cluster.urls, token: rootToken })
+  await client.createToken('application', {})
+  await client.put('b', 'k', 'secret')
+  const wiped = cluster.node(3)
+  await wiped.end('SIGTERM')
+  await rm(wiped.settings.data, { recursive: true })
+  await wiped.start([])
+  const answer = await fetch(`${wiped.url}/kv/b/k`)
+  assert.equal(answer.status, 503)
+  assert.match(await answer.text(), /requires tokens/)
+})
+
 test('a host of several processes refuses too', { skip: !canSharePorts }, async (t) => {
   const { tokens } = await plannedNode(t)
   const [host = assert.fail()] = await HostProcess.prepare(t, 1, ['cluster.foundingDelayMs=0'])
