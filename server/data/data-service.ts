@@ -419,7 +419,7 @@ export class DataService {
 
   /**
    * Refuses a write that does not fit the type of its bucket. It reads the key first, because this node may not have heard of the bucket's new type. A
-   * replica that knows the new generation refuses the read and tells this node, and the request then starts again.
+   * replica that knows the new generation refuses the read and tells this node, and the request then starts again. Without a quorum, the type is uncertain.
    */
   async #refuseType(
     code: 'wrong_type' | 'idempotency_unsupported',
@@ -430,7 +430,9 @@ export class DataService {
   ): Promise<never> {
     await this.#serviceOf(key)
       .get(bucket, key, { ...request, context: undefined })
-      .catch(() => {})
+      .catch((thrown) => {
+        if (AnnealError.from(thrown).code === 'quorum_unavailable') throw notStored(thrown)
+      })
     const bucketType = typeOf(key)
     const message = `bucket ${JSON.stringify(bucket)} has the type ${bucketType}, ${reason}`
     throw new AnnealError(code, message, { bucketType })

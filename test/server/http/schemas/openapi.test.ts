@@ -251,7 +251,8 @@ function requestOf(path: string, { parameters = [], requestBody }: Operation): f
   const textsOf = (place: Parameter['in']): fc.Arbitrary<Record<string, string>> => {
     const fitting = parameters.filter((given) => given.in === place && !given.name.includes('*'))
     const texts = fitting.map(({ name, schema, required }) => {
-      const text = isGivenOut(place, name) ? fc.constant('') : textOf(schema)
+      const neutral = fc.constant(name === 'If-None-Match' ? '"other"' : '')
+      const text = isGivenOut(place, name) ? neutral : textOf(schema)
       return [name, required === true ? text : fc.option(text, { nil: undefined })] as const
     })
     const record: fc.Arbitrary<object> = fc.record(Object.fromEntries(texts))
