@@ -31,10 +31,12 @@ interface BackupFlags {
   readonly yes?: boolean
 }
 
+const keyVariables = ['ANNEAL_BACKUP__KEY', 'ANNEAL_BACKUP__KEY_FILE']
 const storeVariables = [
   'AWS_ENDPOINT_URL',
   'AWS_ENDPOINT_URL_S3',
   'AWS_PROFILE',
+  'AWS_DEFAULT_PROFILE',
   'AWS_ACCESS_KEY_ID',
   'AWS_SECRET_ACCESS_KEY'
 ]
@@ -199,6 +201,13 @@ function checkNamesNoStore(env: AwsVariables): void {
 
 /** Returns the key that the flag or a variable gives. A user who has set a variable expects encryption. */
 function keyOf({ keyFile }: BackupFlags, env: AwsVariables): string | undefined {
+  const misspelt = Object.keys(env).find(
+    (name) => /^ANNEAL_BACKUP_+KEY/i.test(name) && !keyVariables.includes(name)
+  )
+  if (misspelt !== undefined)
+    throw usageExit(
+      `${misspelt} is unknown: did you mean ANNEAL_BACKUP__KEY_FILE or ANNEAL_BACKUP__KEY?`
+    )
   const { ANNEAL_BACKUP__KEY: text, ANNEAL_BACKUP__KEY_FILE: path } = env
   if (keyFile === undefined && text !== undefined && path !== undefined)
     throw usageExit('ANNEAL_BACKUP__KEY and ANNEAL_BACKUP__KEY_FILE are both set: unset one')

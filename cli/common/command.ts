@@ -2,6 +2,7 @@ import { Command } from 'commander'
 import type { AnnealClient } from '../../client/index.ts'
 import { capitalized } from '../../core/wording.ts'
 import { ClusterConnection, defaultNode } from '../connection/cluster-connection.ts'
+import { usageExit } from './exit.ts'
 import { isStyled, type Paint, painter, showJson, type Terminal } from './terminal.ts'
 
 export interface CommandHelp {
@@ -100,8 +101,14 @@ export function optionsWithParent<T extends object>(command: Command): T {
   return { ...command.optsWithGlobals<T>(), ...Object.fromEntries(given) }
 }
 
+/** Errors: CliExit. */
 export function nodeUrls({ node }: ClusterOptions, { env }: Pick<Terminal, 'env'>): string[] {
+  // An unset variable would send the command to another cluster.
+  if (node === undefined && env['ANNEAL_NODE'] === '')
+    throw usageExit('ANNEAL_NODE is empty: give it the URL of a node, or unset it')
+  if (node?.includes('@'))
+    throw usageExit('--node takes no user or password: set ANNEAL_TOKEN_FILE instead')
   const isSecure = env['ANNEAL_CACERT'] || env['ANNEAL_CLIENT_CERT']
   const fallback = isSecure ? defaultNode.replace('http:', 'https:') : defaultNode
-  return (node ?? (env['ANNEAL_NODE'] || fallback)).split(',').map((url) => url.trim())
+  return (node ?? env['ANNEAL_NODE'] ?? fallback).split(',').map((url) => url.trim())
 }

@@ -28,7 +28,7 @@ export function registerPut(program: CliCommand): void {
   })
     .keyArguments()
     .argument('[value]', 'the value; read from stdin if it is - or omitted')
-    .option('--allow-empty', 'accept a value of 0 bytes')
+    .option('--allow-empty', 'accept a value that is empty, or only a line end')
     .option('--if-absent', 'only if the key has no value; needs a consistent bucket')
     .option('--content-type <type>', `stored with the value (default: unchanged, or ${plainText})`)
     .option('--no-meta', 'remove the metadata')
@@ -36,8 +36,9 @@ export function registerPut(program: CliCommand): void {
   addWriteOptions(command).clusterAction<PutOptions>(async (write, bucket, key, given) => {
     const value = await readValue(given, write.terminal)
     const { contentType, ttl: ttlSeconds, meta, allowEmpty, w, ifMatch, ifAbsent } = write.options
-    // An unset variable or a failed command before a pipe gives an empty value.
-    if (value.length === 0 && !allowEmpty)
+    // An unset variable or a failed command before a pipe gives an empty value, to which `echo` adds a line end.
+    const isEmpty = value.length === 0 || (value.length === 1 && value[0] === 0x0a)
+    if (isEmpty && !allowEmpty)
       throw usageExit('the value is empty, so nothing was written; --allow-empty stores it')
     const named = { contentType, ttlSeconds, meta: meta ? undefined : {} }
     await readThenWrite(write, bucket, key, async (context, readValues) => {

@@ -174,6 +174,16 @@ test('an unset variable or a misspelt bucket fails, and changes nothing', async 
     const { exitCode, stdout } = await anneal(n1, ...args)
     assert.deepEqual([exitCode, stdout], [code, ''], args.join(' '))
   }
+  const refused = [
+    await run(['put', 'slips', 'ada', '-', '--node', n1], { stdin: '\n' }),
+    await run(['get', 'slips', 'ada', '--node', n1.replace('://', '://ada:hunter2@')]),
+    await anneal('', 'get', 'slips', 'ada'),
+    await run(['backup', 'list', '/backups'], { env: { ANNEAL_NODE: n1, ANNEAL_BACKUP_KEY: 'k' } })
+  ]
+  assert.deepEqual(
+    refused.map(({ exitCode }) => exitCode),
+    [2, 2, 2, 2]
+  )
   assert.equal((await anneal(n1, 'get', 'slips', 'ada')).stdout, 'milk')
   await run(['put', 'slips', 'ada', '--node', n1], { stdin: 'piped' })
   assert.equal((await anneal(n1, 'get', 'slips', 'ada')).stdout, 'piped')

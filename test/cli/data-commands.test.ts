@@ -274,7 +274,7 @@ test('wrong usage exits with 2 and sends no request', async (t) => {
 test('--node overrides ANNEAL_NODE, and an empty variable is ignored', () => {
   const usual = ['http://127.0.0.1:8801']
   assert.deepEqual(nodeUrls({}, { env: {} }), usual)
-  assert.deepEqual(nodeUrls({}, { env: { ANNEAL_NODE: '' } }), usual)
+  assert.throws(() => nodeUrls({}, { env: { ANNEAL_NODE: '' } }), /ANNEAL_NODE is empty/)
   assert.deepEqual(nodeUrls({}, { env: { ANNEAL_NODE: 'a:1, b:2' } }), ['a:1', 'b:2'])
   assert.deepEqual(nodeUrls({ node: 'c:3' }, { env: { ANNEAL_NODE: 'a:1' } }), ['c:3'])
 })
