@@ -13,6 +13,8 @@ import { makeDirectory } from '../../storage/leveldb/level.ts'
 export const directoryFormat = 13
 /** The format of the last release that lacks `latestFeatureLevel`. A directory keeps it while its node may go back to that release. */
 const lastReleaseFormat = 12
+/** The format of the forms that this release writes at any level. A node of 0.6.0 that was upgraded too far can still go back. */
+const oldestLevelFormat = 11
 /** The format of releases 0.3.0 and 0.4.0. This release reads all forms from this one on. */
 const oldestFormat = 8
 
@@ -24,7 +26,7 @@ const formatFiles = ['format', formatCopyFile]
 const databasePattern = /^db(\.|$)/
 
 /**
- * Checks the format of a data directory, and raises an earlier one to `lastReleaseFormat`. This must precede every other use
+ * Checks the format of a data directory, and raises an earlier one to `oldestLevelFormat`. This must precede every other use
  * of the directory, because opening LevelDB rewrites its files.
  *
  * Errors: `internal` if the directory has a format that this release cannot read or a feature level above `levelMax`, or cannot be read or created.
@@ -47,7 +49,7 @@ export async function claimDirectory(
   const formats = await readFormats(directory).catch(unusable)
   const problem = formatProblem(formats, names)
   if (problem === null)
-    return recordFormat(directory, Math.max(lastReleaseFormat, ...formats)).catch(unusable)
+    return recordFormat(directory, Math.max(oldestLevelFormat, ...formats)).catch(unusable)
   throw new AnnealError(
     'internal',
     `the data directory ${directory} ${problem}, and this release reads only formats ${oldestFormat} to ${directoryFormat}. Nothing in it was changed. Run the release that wrote it and move the data with \`anneal export\` and \`anneal import\`, or give this node an empty directory`
@@ -61,6 +63,8 @@ export async function claimDirectory(
 export async function markFeatureLevel(directory: string, level: number): Promise<void> {
   if (level > 1)
     await writeFile(join(directory, `feature-level-${level}`), '', { flush: true, mode: 0o600 })
+  if (level === latestFeatureLevel - 1)
+    await recordFormat(directory, Math.max(lastReleaseFormat, ...(await readFormats(directory))))
   if (level === latestFeatureLevel) await recordFormat(directory, directoryFormat)
 }
 

@@ -3,6 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { transportFor } from '../../../client/transport.ts'
+import { latestFeatureLevel } from '../../../core/feature-level.ts'
 import { temporaryTarget } from '../../backup/backed-up-cluster.ts'
 import { newAuthority, nodeTexts, writeTexts } from '../../server/tls/certificates.ts'
 import { type Access, Load, type SecureNode, threeNodes } from '../../server/tls/secure-cluster.ts'
@@ -24,7 +25,9 @@ test(`a cluster of ${lastRelease.name} with tokens and TLS stays secured through
   const secret = 'cluster.secret=the secret of a cluster that is upgraded'
   const start = (node: SecureNode, program: string) => {
     node.program = program
-    node.spawn([...node.tlsSettings, `http.auth.rootTokenFile=${tokenFile}`, secret])
+    // One node keeps the way back open.
+    const hold = node === first ? [`cluster.maxFeatureLevel=${latestFeatureLevel - 1}`] : []
+    node.spawn([...node.tlsSettings, `http.auth.rootTokenFile=${tokenFile}`, secret, ...hold])
   }
   for (const node of nodes) {
     await writeTexts(node.paths, texts)
