@@ -7,6 +7,8 @@ const fixedBytes = (160 + scanThreadHeapMib.young + scanThreadHeapMib.old) * meb
 const youngHeapBytesMin = 48 * mebi
 /** From this budget on, the young heap is twice as large, so that fewer requests are in flight during a collection. */
 const largeBudgetBytes = 2 * gibi
+/** Below this budget, the fixed needs leave no room to trade memory for speed. */
+const roomyBudgetBytes = 512 * mebi
 /** V8 ends a thread that reaches the limit, so a small budget does not lower it further. */
 const oldHeapBytesMin = 192 * mebi
 /** A start after a crash replays a write buffer and the overlap. */
@@ -19,12 +21,14 @@ const writeBufferBytesMax = 256 * mebi
 export const bufferSlabBytes = 8 * 1024
 
 /** The shares of `storage.memory`, in bytes. docs/internals/storage.md explains them. */
-interface MemoryBudget {
+export interface MemoryBudget {
   readonly totalBytes: number
   /** V8's limit for short-lived objects. */
   readonly youngHeapBytes: number
   /** V8's limit for all other objects. Buffers are outside the heap. */
   readonly oldHeapBytes: number
+  /** The size of the old heap below which V8 need not collect it. It is 0 if V8 decides that. */
+  readonly lazyHeapBytes: number
   /** The bodies and responses of all requests in flight. */
   readonly requestBytes: number
   /** Writes that wait for the database. */
@@ -34,6 +38,8 @@ interface MemoryBudget {
   /** The writes that the next memtable may take while the full one is being flushed. */
   readonly flushOverlapBytes: number
   readonly rowCacheBytes: number
+  /** The large values that clients have read. */
+  readonly valueCacheBytes: number
   /** The Bloom filters that let the write of a new key skip its lookup. */
   readonly keyFilterBytes: number
   /** LevelDB's cache of blocks that it had to copy or decompress. */
@@ -50,15 +56,20 @@ export function memoryBudget(storage: Config['storage']): MemoryBudget {
   const share = (percent: number, bytesMax: number) =>
     Math.min(Math.floor((divisible * percent) / 100), bytesMax)
   const rowCacheBytes = storage.rowCacheBytes ?? share(9, 2 * gibi)
+  const isRoomy = totalBytes >= roomyBudgetBytes
+  // In a large budget, the cache of values has the room that the write buffer cannot use. In another, the old heap gives it up.
+  const [valuesPercent, oldHeapPercent] = totalBytes >= largeBudgetBytes ? [9, 24] : [6, 18]
   return {
     totalBytes,
     youngHeapBytes: youngHeapBytesMin + extraYoungBytes,
-    oldHeapBytes: Math.max(share(24, 4 * gibi), oldHeapBytesMin),
+    oldHeapBytes: Math.max(share(oldHeapPercent, 4 * gibi), oldHeapBytesMin),
+    lazyHeapBytes: isRoomy ? Math.min(totalBytes / 4, 192 * mebi) : 0,
     requestBytes: share(15, gibi),
     stagedBytes: share(4, 32 * mebi),
     writeBufferBytes: storage.writeBufferBytes ?? share(26, writeBufferBytesMax),
     flushOverlapBytes: share(4, writeBufferBytesMax),
     rowCacheBytes,
+    valueCacheBytes: isRoomy ? Math.min(rowCacheBytes, share(valuesPercent, 2 * gibi)) : 0,
     keyFilterBytes: share(4, totalBytes),
     blockCacheBytes: Math.min(Math.floor(rowCacheBytes / 3), gibi),
     tableIndexBytes: share(11, totalBytes)

@@ -1,10 +1,10 @@
 import { once } from 'node:events'
 import { join } from 'node:path'
 import { MessageChannel, type MessagePort, Worker, workerData } from 'node:worker_threads'
-import { mebi } from '../../core/limits.ts'
 import { memoryBudget } from '../config/memory-budget.ts'
 import type { Config } from '../config/schema.ts'
 import type { SettingsInForce } from '../config/settings-loader.ts'
+import { prepareHeap } from './heap-options.ts'
 import { descriptors, openOutput } from './output.ts'
 import { packageRoot } from './package-root.ts'
 import {
@@ -38,17 +38,14 @@ export async function runNodeThread(
   const { config, assignment } = start
   // Makes all files of the node private, LevelDB's too. A worker thread cannot set the mask.
   process.umask(0o077)
-  const { youngHeapBytes, oldHeapBytes } = memoryBudget(config.storage)
+  const resourceLimits = prepareHeap(memoryBudget(config.storage))
   const { port1: relay, port2: port } = new MessageChannel()
   const worker = new Worker(join(packageRoot, 'bin', 'anneal.js'), {
     argv: ['start'],
     workerData: { start, port },
     transferList: [port],
     stderr: true,
-    resourceLimits: {
-      maxYoungGenerationSizeMb: Math.floor(youngHeapBytes / mebi),
-      maxOldGenerationSizeMb: Math.floor(oldHeapBytes / mebi)
-    }
+    resourceLimits
   })
   // A write to `process.stderr` may block this thread, which would then forward no signal.
   worker.stderr.setEncoding('utf8').on('data', openOutput(descriptors.errors))

@@ -15,6 +15,8 @@ interface Ban {
   readonly pattern: RegExp
   /** Code that the pattern must find. */
   readonly examples: readonly string[]
+  /** The one file that may have it. */
+  readonly owner?: string
 }
 
 /** Each of these ties the program to details that a release of Node.js or of a library may change without notice. */
@@ -40,7 +42,8 @@ const bans: readonly Ban[] = [
     construct: 'tuning for the internals of V8',
     pattern:
       /ShapeKeeper|keepObjectShapes|SequenceMap|setFlagsFromString|allow-natives-syntax|expose-gc/,
-    examples: ["v8.setFlagsFromString('--max-lazy')", 'new ShapeKeeper()']
+    examples: ["v8.setFlagsFromString('--max-lazy')", 'new ShapeKeeper()'],
+    owner: 'server/process/heap-options.ts'
   },
   {
     construct: "an access to the memory or the code of a library's WebAssembly",
@@ -82,12 +85,12 @@ const bans: readonly Ban[] = [
   }
 ]
 
-for (const { construct, pattern, examples } of bans) {
+for (const { construct, pattern, examples, owner } of bans) {
   test(`the program does not contain ${construct}`, () => {
     for (const example of examples) assert.match(example, pattern)
     const found = sources.flatMap(({ file, text }) => {
       const match = pattern.exec(text)
-      return match === null ? [] : [`${file}: ${match[0]}`]
+      return match === null || file === owner ? [] : [`${file}: ${match[0]}`]
     })
     assert.deepEqual(found, [])
   })

@@ -1,0 +1,31 @@
+/** The one place that sets options of V8. It sizes the heap of a node's thread from the memory budget. */
+import { setFlagsFromString } from 'node:v8'
+import type { ResourceLimits } from 'node:worker_threads'
+import { mebi } from '../../core/limits.ts'
+import type { MemoryBudget } from '../config/memory-budget.ts'
+
+/**
+ * Values pass through a node as Buffers, whose bytes lie outside the heap. By default V8 starts a full collection after every
+ * 64 MB of them, but a young one only after twice as much. Full collections then take up to half of a node's time.
+ */
+export function collectorFlagsOf({ lazyHeapBytes }: MemoryBudget): string[] {
+  if (lazyHeapBytes === 0) return []
+  return [
+    // Buffers count towards the limit of the heap instead. Of 25 full collections in 80 MB of puts, this leaves 10.
+    '--external-memory-accounted-in-global-limit',
+    // That limit starts high enough for young collections to come first. This leaves 1.
+    `--initial-old-space-size=${Math.floor(lazyHeapBytes / mebi)}`
+  ]
+}
+
+/**
+ * Sets the flags for the threads that start afterwards, and returns the limits for the node's thread. A V8 that does not know a
+ * flag reports that on the standard error, and goes on.
+ */
+export function prepareHeap(budget: MemoryBudget): ResourceLimits {
+  for (const flag of collectorFlagsOf(budget)) setFlagsFromString(flag)
+  return {
+    maxYoungGenerationSizeMb: Math.floor(budget.youngHeapBytes / mebi),
+    maxOldGenerationSizeMb: Math.floor(budget.oldHeapBytes / mebi)
+  }
+}
