@@ -7,9 +7,14 @@ interface QueuedPart {
   readonly onWritten: (() => void) | undefined
 }
 
+const sliceBytesMax = 256 * 1024
+/** A slice that is written within this time has not waited for the client. */
+const promptMs = 5
+
 /**
- * Writes to a client in small slices, one at a time. Node.js reports only the end of a write. With one large write, a
- * client that reads slowly could not be told from a client that has stopped reading.
+ * Writes to a client in slices, one at a time. Node.js reports only the end of a write. With one large write, a
+ * client that reads slowly could not be told from a client that has stopped reading. The slices start small, and grow
+ * while the client keeps up, because each one costs a system call.
  *
  * After an error of the stream, the writer calls no more callbacks.
  */
@@ -20,6 +25,7 @@ export class SlicedWriter {
   readonly #onFlushed: (() => void)[] = []
   #pendingBytes = 0
   #isWriting = false
+  #sliceBytes = progressBytes
 
   /** `onProgress` is called each time the kernel has taken a slice. */
   constructor(stream: Writable, onProgress: (bytes: number) => void) {
@@ -53,9 +59,9 @@ export class SlicedWriter {
   }
 
   #writeSlice(): void {
-    // One write sends at most `progressBytes`. The queued parts that end within it are finished.
+    // The queued parts that end within the slice are finished.
     const pieces: Uint8Array[] = []
-    let room = progressBytes
+    let room = this.#sliceBytes
     let finishedCount = 0
     for (const part of this.#queue) {
       const piece = part.rest.subarray(0, room)
@@ -65,12 +71,15 @@ export class SlicedWriter {
       if (part.rest.length === 0) finishedCount++
       if (room === 0) break
     }
-    const slice = Buffer.concat(pieces)
+    const slice = pieces.length === 1 && pieces[0] ? pieces[0] : Buffer.concat(pieces)
+    const startedMs = performance.now()
     const finished = this.#queue.splice(0, finishedCount)
 
     this.#isWriting = true
     this.#stream.write(slice, (error) => {
       if (error) return
+      const isPrompt = performance.now() - startedMs < promptMs
+      this.#sliceBytes = isPrompt ? Math.min(4 * this.#sliceBytes, sliceBytesMax) : progressBytes
       this.#pendingBytes -= slice.length
       this.#onProgress(slice.length)
       for (const { onWritten } of finished) onWritten?.()
