@@ -106,7 +106,6 @@ export async function openNodeStorage(
   )
   const database = diskDurations.measure(ports.database)
   const budget = memoryBudget(config.storage)
-  const { rowCacheBytes, stagedBytes: pendingBytesMax } = budget
   const trees = new MerkleTrees({
     partitions: config.cluster.partitions,
     hasher: ports.keys.tree,
@@ -132,10 +131,11 @@ export async function openNodeStorage(
     random: ports.random,
     log: ports.log,
     database: throttled(database, throttle),
-    rowCacheBytes,
+    rowCacheBytes: budget.rowCacheBytes,
+    valueCacheBytes: budget.valueCacheBytes,
     timers: afterSending(timers, readRounds),
     readRounds,
-    pendingBytesMax,
+    pendingBytesMax: budget.stagedBytes,
     readsInFlightMax: readsInFlightMaxOf(ports.environment['UV_THREADPOOL_SIZE']),
     trees,
     keyOf: ({ bucket, key }) => keyOf(bucket, key),
@@ -161,7 +161,7 @@ export async function openNodeStorage(
     lockedBuckets: derived.lockedBuckets,
     indexCheck,
     timersAfterReads: readRounds.timersAfterReads,
-    pendingBytesMax
+    pendingBytesMax: budget.stagedBytes
   }
 }
 

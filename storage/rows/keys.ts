@@ -111,6 +111,10 @@ export function isProofRowKey(key: Buffer): boolean {
   return key[0] === 0x6b && key[1] === 0x6c
 }
 
+export function isValueRowKey(row: Uint8Array): boolean {
+  return row[0] === valuePrefix
+}
+
 export function isObjectRowKey(row: Uint8Array): boolean {
   return row[0] === objectPrefix
 }

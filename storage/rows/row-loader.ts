@@ -1,15 +1,15 @@
 import { LRUCache } from 'lru-cache'
 import { assert } from '../../core/assert.ts'
 import { latin1Of } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { batchBytesMax, mebi } from '../../core/limits.ts'
 import { getOrCreate } from '../../core/maps.ts'
 import type { Versions } from '../versions/version.ts'
 import type { DatabaseOperation } from './database.ts'
 import type { DiskReads, RowReadResult } from './disk-reads.ts'
-import { isObjectRowKey, type ObjectKey } from './keys.ts'
+import { isObjectRowKey, isValueRowKey, type ObjectKey } from './keys.ts'
 import type { RowCache } from './row-cache.ts'
-import { decodeCheckedRow, decodeRow, type Row } from './row-codec.ts'
+import { decodeCheckedRow, decodeRow, decodeSealed, type Row } from './row-codec.ts'
 
 /** A row to load. */
 export interface WantedRow {
@@ -28,7 +28,7 @@ export interface Needs {
   readonly systemRows?: () => readonly WantedRow[]
   /** The memory that the operation occupies while it waits, if no other limit covers it. */
   readonly heldBytes?: number
-  /** Keeps the fetched rows out of the row cache. Background work would otherwise evict the rows of clients. */
+  /** Keeps the fetched rows out of the caches, and reads large values from the disk. Background work would otherwise evict the rows of clients, and miss damage. */
   readonly skipsCache?: boolean
 }
 
@@ -53,6 +53,8 @@ export interface LoadedRow {
 export interface RowLoaderOptions {
   /** Null if no rows are cached. It holds only object rows that this node has encoded or verified, so a hit needs no checksum. */
   readonly cache: RowCache | null
+  /** The memory for large values that have been read and verified, or 0. */
+  readonly valueCacheBytes: number
   readonly reads: DiskReads
   /** Above this many bytes of waiting operations, further ones are refused. */
   readonly waitingBytesMax: number
@@ -104,6 +106,14 @@ type ManyRows = Map<string, LoadedRow | null>
 
 /** An estimate for the request, promises and closures of a waiting operation. */
 const operationBytes = 1024
+const nothingPinned: readonly LoadedRow[] = []
+
+function loadedRowCache(maxSize: number): LRUCache<string, LoadedRow> {
+  return new LRUCache({
+    maxSize,
+    sizeCalculation: ({ result }) => operationBytes + (result instanceof Buffer ? result.length : 0)
+  })
+}
 
 /**
  * Brings rows into memory, so that the store can read and change them without waiting.
@@ -118,23 +128,23 @@ export class RowLoader {
   readonly #queues = new Map<string, KeyQueue>()
   /** By row id. */
   readonly #fetches = new Map<string, Fetch>()
-  /** The cached row of the running operation. It outlives a cache that is cleared because the operation found damage. */
-  #pinned: LoadedRow | null = null
+  /** By row id. A value never changes under its dot, so only its deletion or damage removes it. Null if none are cached. */
+  readonly #values: LRUCache<string, LoadedRow> | null
+  /** The cached row and values of the running operation. They outlive a cache that is cleared because the operation found damage. */
+  #pinned: readonly LoadedRow[] = nothingPinned
   /** The calls of `withManyRows` that wait for the disk. A write replaces its row in them. */
   readonly #gathering = new Set<ManyRows>()
   /** The rows of the call of `withManyRows` that is running its operation. */
   #many: ManyRows | null = null
   /** The rows that repair has read for a comparison, and that were not written since. */
-  readonly #compared = new LRUCache<string, LoadedRow>({
-    maxSize: comparedBytesMax,
-    sizeCalculation: ({ result }) => operationBytes + (result instanceof Buffer ? result.length : 0)
-  })
+  readonly #compared = loadedRowCache(comparedBytesMax)
   /** Counts the calls of `forget`. */
   #forgettings = 0
   #waitingBytes = 0
 
   constructor(options: RowLoaderOptions) {
     this.#options = options
+    this.#values = options.valueCacheBytes === 0 ? null : loadedRowCache(options.valueCacheBytes)
   }
 
   /** Runs `use` once the rows in `needs` are in memory. See `Store.withRows`. */
@@ -195,7 +205,7 @@ export class RowLoader {
    * has to be fetched.
    */
   find(rowKey: Buffer, id: string): LoadedRow | undefined {
-    if (this.#pinned?.id === id) return this.#pinned
+    for (const pinned of this.#pinned) if (pinned.id === id) return pinned
     const fetched = this.#many?.get(id) ?? this.#fetches.get(id)?.loaded
     if (fetched) return fetched
     const { isAbsent, cache } = this.#options
@@ -216,8 +226,14 @@ export class RowLoader {
   /** Like `find`, and keeps the row until the operation that is being prepared has run. */
   pin(key: ObjectKey): LoadedRow | undefined {
     const loaded = this.find(key.row, key.id)
-    this.#pinned = loaded ?? null
+    this.#pinned = loaded === undefined ? nothingPinned : [loaded]
     return loaded
+  }
+
+  /** Keeps a large value for the operation that is being prepared, if the cache has it. Only then does `find` see it. */
+  pinCachedValue(id: string): void {
+    const cached = this.#values?.get(id)
+    if (cached !== undefined) this.#pinned = [...this.#pinned, cached]
   }
 
   /** See `Store.keepRows`. */
@@ -233,11 +249,11 @@ export class RowLoader {
 
   /** Runs an operation on an object that is known to have no row on the disk. */
   asAbsent(id: string, use: () => void): void {
-    this.#pinned = { id, result: null, row: null, value: null }
+    this.#pinned = [{ id, result: null, row: null, value: null }]
     try {
       use()
     } finally {
-      this.#pinned = null
+      this.#pinned = nothingPinned
     }
   }
 
@@ -247,6 +263,7 @@ export class RowLoader {
     for (const operation of operations) {
       const { key } = operation
       if (this.#fetches.size > 0) this.#fetches.delete(latin1Of(key))
+      if (isValueRowKey(key)) this.#values?.delete(latin1Of(key))
       if (!isObjectRowKey(key)) continue
       if (this.#gathering.size + this.#compared.size > 0) this.#noteWriteForRepair(operation)
       // A row that was never read is cached only while there is room, so that a repair does not evict the working set.
@@ -272,6 +289,7 @@ export class RowLoader {
       if (rows !== this.#many) for (const id of rows.keys()) rows.set(id, null)
     }
     this.#options.cache?.clear()
+    this.#values?.clear()
     for (const [id, { queue }] of this.#fetches) if (!queue.isRunning) this.#fetches.delete(id)
   }
 
@@ -303,7 +321,7 @@ export class RowLoader {
     const outer = this.#pinned
     queue.isRunning = true
     for (let next = operations[0]; next !== undefined; next = operations[0]) {
-      this.#pinned = null
+      this.#pinned = nothingPinned
       for (const wanted of this.#options.missing(key, next.needs))
         this.#fetch(queue, wanted, next.needs)
       if (queue.fetchesInFlight > 0) break
@@ -337,6 +355,8 @@ export class RowLoader {
         const isIntact = isObjectRowKey(key) && intactRowOf(key, fetch.loaded) !== null
         if (isIntact && result instanceof Buffer && !skipsCache)
           this.#options.cache?.set(key, result)
+        if (isValueRowKey(key) && !skipsCache && Buffer.isBuffer(largeValueOf(key, fetch.loaded)))
+          this.#values?.set(id, fetch.loaded)
       }
       assert(queue.fetchesInFlight > 0, 'a fetch ends once')
       queue.fetchesInFlight--
@@ -361,5 +381,18 @@ export function intactRowOf(rowKey: Buffer, loaded: LoadedRow): Row | null {
     return rowOf(rowKey, loaded)
   } catch {
     return null
+  }
+}
+
+/** Verifies a loaded large value, once. Returns the value, or the reason why it is unreadable. */
+export function largeValueOf(rowKey: Buffer, loaded: LoadedRow): Buffer | Error {
+  const { result } = loaded
+  if (!Buffer.isBuffer(result)) return result ?? new DecodeError('a large value is missing')
+  try {
+    loaded.value ??= decodeSealed(rowKey, result)
+    return loaded.value
+  } catch (thrown) {
+    if (thrown instanceof DecodeError) return thrown
+    throw thrown
   }
 }

@@ -5,8 +5,15 @@ import { lacksValue, type Version, type Versions } from '../versions/version.ts'
 import { includesDot } from '../versions/version-vector.ts'
 import { DamagedRowError, type DamageList, throwIfTransient, unlessDamaged } from './damage.ts'
 import { type ObjectKey, parseObjectKey, valueRowKey } from './keys.ts'
-import { decodeRow, decodeSealed, type Row } from './row-codec.ts'
-import { intactRowOf, type Needs, type RowLoader, rowOf, type WantedRow } from './row-loader.ts'
+import { decodeRow, type Row } from './row-codec.ts'
+import {
+  intactRowOf,
+  largeValueOf,
+  type Needs,
+  type RowLoader,
+  rowOf,
+  type WantedRow
+} from './row-loader.ts'
 import type { IntactVersions, StoredRow } from './row-operations.ts'
 import type { FoundRow, Slice, StagedRows } from './staged-rows.ts'
 
@@ -55,11 +62,14 @@ export class RowReader {
     if (row === null || isPlainObject(row.objectBytes)) return []
 
     // A change of a damaged row needs all values: it reads the damaged ones again, and keeps the intact ones.
-    const versions = damage.get(key.id) === undefined ? needs.values?.(row) : row.versions
-    return (versions ?? [])
-      .filter(lacksValue)
-      .map(({ dot, size }) => ({ key: valueRowKey(key, dot), bytes: size }))
-      .filter((value) => loader.find(value.key, latin1Of(value.key)) === undefined)
+    const isSound = damage.get(key.id) === undefined
+    const versions = isSound ? needs.values?.(row) : row.versions
+    return (versions ?? []).filter(lacksValue).flatMap(({ dot, size }) => {
+      const rowKey = valueRowKey(key, dot)
+      const id = latin1Of(rowKey)
+      if (isSound && !needs.skipsCache) loader.pinCachedValue(id)
+      return loader.find(rowKey, id) === undefined ? { key: rowKey, bytes: size } : []
+    })
   }
 
   /** Returns null if the row is missing. Errors: DamagedRowError if the row or one of its large values is damaged. */
@@ -139,20 +149,12 @@ export class RowReader {
     return unlessDamaged(() => !this.readStagedOrRow(key)?.versions.some(refersToIt)) ?? false
   }
 
-  /** Verifies a loaded large value, once. Returns the value, or the reason why it is unreadable. */
+  /** Returns the loaded large value of a version, or the reason why it is unreadable. */
   #verifyValue(key: ObjectKey, version: Version): Buffer | Error {
     const rowKey = valueRowKey(key, version.dot)
-    const loaded = this.#options.loader.get(rowKey, latin1Of(rowKey))
-    const { result } = loaded
-    if (!Buffer.isBuffer(result)) return result ?? new DecodeError('a large value is missing')
-    try {
-      loaded.value ??= decodeSealed(rowKey, result)
-    } catch (thrown) {
-      if (thrown instanceof DecodeError) return thrown
-      throw thrown
-    }
-    const hasLength = loaded.value.length === version.size
-    return hasLength ? loaded.value : new DecodeError('a value of another length')
+    const value = largeValueOf(rowKey, this.#options.loader.get(rowKey, latin1Of(rowKey)))
+    const hasOtherLength = Buffer.isBuffer(value) && value.length !== version.size
+    return hasOtherLength ? new DecodeError('a value of another length') : value
   }
 
   /**

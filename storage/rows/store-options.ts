@@ -12,6 +12,8 @@ export interface StoreOptions {
   readonly database: Database
   /** The memory for cached object rows. Every write reads the row that it replaces. With 0, no rows are cached. */
   readonly rowCacheBytes: number
+  /** The same for large values. */
+  readonly valueCacheBytes: number
   /** The store schedules its commits with these timers. */
   readonly timers: Timers
   readonly readRounds: ReadRounds

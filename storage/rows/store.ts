@@ -104,6 +104,7 @@ export class Store {
     const staged = new StagedRows({ database, reads, damage, onMalformed })
     const loader = new RowLoader({
       cache: options.rowCacheBytes === 0 ? null : new RowCache(options.rowCacheBytes),
+      valueCacheBytes: options.valueCacheBytes,
       reads,
       waitingBytesMax: options.pendingBytesMax,
       isAbsent: (rowKey) => isObjectRowKey(rowKey) && !options.trees.mayHold(rowKey),

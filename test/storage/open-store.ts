@@ -71,6 +71,7 @@ export async function openStore(
   const store: Store = await Store.open({
     database,
     rowCacheBytes: 0,
+    valueCacheBytes: 0,
     timers,
     readRounds: new ReadRounds(options.timers ?? { ...timers, atEndOfTick: queueMicrotask }),
     random: seededRandom(++lastSeed),
