@@ -20,6 +20,7 @@ import {
   valueBytesOf
 } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
+import { mayRemain, type Write } from '../../storage/versions/write.ts'
 import { kindOfIngest, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Inspected } from '../peers/requests.ts'
 
@@ -46,12 +47,13 @@ export class LocalReplica {
 
   /**
    * Creates a version and merges it into the row. The changes from `hintsFor` join the same batch.
-   * The row must be loaded with its values.
+   * The row must be loaded with the values of the versions that may remain.
    *
    * Errors: `stale`, `too_many_siblings`, and those of `Store.mutate`.
    */
   applyWrite(
     key: ObjectKey,
+    change: Write,
     create: CreateVersion,
     hintsFor?: (merged: Versions) => readonly SystemRowChange[]
   ): StagedWrite {
@@ -59,7 +61,9 @@ export class LocalReplica {
     const apply = (row: Pick<Row, 'versions' | 'localActor'> | null): Change<AppliedWrite> => {
       // Large values are loaded first, so that a damaged one throws before a dot is generated.
       const held = row && {
-        versions: store.withValues(key, row.versions),
+        versions: row.versions.flatMap((one) =>
+          mayRemain(change, modeOf(key), one) ? store.withValues(key, [one]) : one
+        ),
         localActor: row.localActor
       }
       const result = create(held ?? { versions: [], localActor: null })

@@ -2,9 +2,17 @@
 
 import { sumOf } from '../../core/lists.ts'
 import { bytesOfPatch, type PatchGroup } from '../documents/patch.ts'
+import { isLater } from './merge.ts'
 import type { WriteStamp } from './stamp.ts'
-import { contextOf, latestTimeOf, type Meta, type Versions } from './version.ts'
-import { emptyVector, type VersionVector } from './version-vector.ts'
+import {
+  type ConflictMode,
+  contextOf,
+  latestTimeOf,
+  type Meta,
+  type Version,
+  type Versions
+} from './version.ts'
+import { covers, emptyVector, type VersionVector } from './version-vector.ts'
 
 export type Write = PutWrite | DeleteWrite | PatchWrite | StampedWrite
 
@@ -117,4 +125,14 @@ export function bytesOfWrite(write: Write): number {
 /** Returns the bytes of a value and its further siblings. */
 export function bytesOfValues({ value, siblings }: Pick<PutWrite, 'value' | 'siblings'>): number {
   return siblings.reduce((sum, sibling) => sum + sibling.value.length, value.length)
+}
+
+/** Whether a version of the row may remain beside a write, or serve it as a basis. The write needs the values of no others. */
+export function mayRemain(write: Write, mode: ConflictMode, held: Version): boolean {
+  if (write.kind === 'patch') return true
+  if (write.kind !== 'stamped')
+    return mode === 'siblings' && !write.coversAllHeld && !covers(write.context, held.dot)
+  const supersedes = (added: WriteStamp['versions'][number]) =>
+    mode === 'lww' ? isLater(added, held) : covers(added.causalContext, held.dot)
+  return !write.stamp.versions.some(supersedes)
 }

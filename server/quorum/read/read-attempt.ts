@@ -1,4 +1,5 @@
 import { assert } from '../../../core/assert.ts'
+import { equalBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError, logIfBug } from '../../../core/errors.ts'
 import { cheapestFirst } from '../../../core/lists.ts'
@@ -26,7 +27,8 @@ import {
   LargeCopies,
   type NodeAnswer,
   type NodeRead,
-  type ReplicaReader
+  type ReplicaReader,
+  type SameAnswer
 } from './replica-reader.ts'
 
 /** The options of a read, with all defaults applied. */
@@ -145,6 +147,8 @@ export class ReadAttempt {
   /** This node's row, as it was loaded before the start. Null if the read must load it when it needs it. */
   #preloaded: NodeAnswer | Promise<NodeAnswer> | null = null
   #ownRow: NodeRead['own'] = null
+  /** While this node loads the values of its row: the row's hash, and the peers that have said that they have the same. */
+  #loading: { readonly hash: Uint8Array; readonly equals: (() => void)[] } | null = null
   /** Null until `start`. */
   #machine: QuorumRead | null = null
   #startedMs = 0
@@ -284,9 +288,10 @@ export class ReadAttempt {
     const { node, source, purpose } = question
     const nodeRead = this.#nodeReadOf(node, source)
     const askedMs = clock.monotonic()
-    const onAnswer = (answer: NodeAnswer) => {
+    const onAnswer = (answer: NodeAnswer | SameAnswer) => {
       this.#noteWait(node, askedMs)
-      this.#receive(question, nodeRead, answer)
+      if (answer.kind === 'same') this.#receiveSame(question, nodeRead, answer)
+      else this.#receive(question, nodeRead, answer)
     }
     if (purpose === 'holder') {
       mark('a read asks the hint holders before a replica')
@@ -303,8 +308,29 @@ export class ReadAttempt {
       const readHere = () => this.#reader.readHere(nodeRead)
       answer = startup === null ? readHere() : startup.then(readHere)
     }
+    const isPending = answer instanceof Promise || answer.kind === 'withheld'
+    const hash = isOwnRow && isPending ? this.#reader.hashHere(this.read.key) : null
+    if (hash !== null) this.#loading = { hash, equals: [] }
     if (answer instanceof Promise) void answer.then(onAnswer)
     else onAnswer(answer)
+  }
+
+  /** Counts this node's copy for a peer that has the same. If that copy has changed, has failed or is late, it asks the peer again. */
+  #receiveSame(question: Question, nodeRead: NodeRead, answer: SameAnswer): void {
+    const [own, { ownHash }] = [this.#ownRow, nodeRead]
+    if (this.#phase === 'finished') return
+    if (ownHash === null) this.#receive(question, nodeRead, { kind: 'failed' })
+    else if (own !== null && equalBytes(own.objectHash, ownHash))
+      this.#receive(question, nodeRead, { ...own, mayLackWrites: answer.mayLackWrites })
+    else if (this.#loading === null) this.#ask(question)
+    else this.#loading.equals.push(() => this.#receiveSame(question, nodeRead, answer))
+  }
+
+  /** Stops offering the hash of this node's row, and returns the answers that have waited for its values. */
+  #takeEquals(): (() => void)[] {
+    const equals = this.#loading?.equals ?? []
+    this.#loading = null
+    return equals
   }
 
   #receive(question: Question, nodeRead: NodeRead, answer: NodeAnswer): void {
@@ -312,7 +338,8 @@ export class ReadAttempt {
     const { node, source } = question
     if (this.#phase === 'finished') return
     if (answer.kind === 'withheld') return this.#fetchLarge(question, nodeRead, answer.bytes)
-    if (node === selfId && source === 'row' && answer.kind === 'versions') this.#ownRow = answer
+    const isOwnRow = node === selfId && source === 'row'
+    if (isOwnRow && answer.kind === 'versions') this.#ownRow = answer
     const isMismatch = answer.kind === 'epoch' || cluster.ring !== this.#ring
     if (isMismatch && !this.#isLast && this.#started.state.kind === 'waiting')
       this.fail(new EpochMismatch(node))
@@ -320,7 +347,9 @@ export class ReadAttempt {
     if (answer.kind === 'timeout' && this.deadline.leftMs === 0)
       return this.#apply((machine) => machine.expire())
     const counted: ReadAnswer = isMismatch ? { kind: 'epoch' } : answer
+    const equals = isOwnRow ? this.#takeEquals() : []
     this.#apply((machine) => machine.receive(question, counted))
+    for (const receive of equals) receive()
   }
 
   #noteWait(nodes: string | readonly string[], sinceMs: number): void {
@@ -389,6 +418,7 @@ export class ReadAttempt {
       const mustWait = this.#large?.waitsForMemory === true
       this.#speculateAtMs = mustWait ? clock.monotonic() + memoryRecheckMs : never
       if (!mustWait) this.#noteWait(this.#started.replicasWith('awaited'), this.#startedMs)
+      if (!mustWait) for (const receive of this.#takeEquals()) receive()
       if (!mustWait && this.#started.speculate()) metrics.speculations.inc()
     }
     this.#setAlarm()
@@ -454,7 +484,8 @@ export class ReadAttempt {
   #nodeReadOf(node: string, source: Question['source']): NodeRead {
     const { deadline, read } = this
     const { trace } = read.request
-    return { node, source, key: read.key, deadline, own: this.#ownRow, reservedBytes: 0, trace }
+    const [own, ownHash] = [this.#ownRow, this.#loading?.hash ?? null]
+    return { node, source, key: read.key, deadline, own, ownHash, reservedBytes: 0, trace }
   }
 
   #missedQuorum(): AnnealError {

@@ -24,6 +24,8 @@ export interface NodeRead extends Pick<Question, 'node' | 'source'> {
   readonly deadline: RequestDeadline
   /** A copy that the coordinator has. A peer with an equal one answers "same" and sends no object. */
   readonly own: VersionsAnswer | null
+  /** The hash of the coordinator's row while its values are still being loaded, or null. It serves in the place of `own`. */
+  readonly ownHash: Uint8Array | null
   /** The memory that the coordinator has reserved for a large object, or 0. */
   readonly reservedBytes: number
   readonly trace: Trace | undefined
@@ -31,6 +33,12 @@ export interface NodeRead extends Pick<Question, 'node' | 'source'> {
 
 /** `withheld`: the node's object is large, and exceeds the reservation. */
 export type NodeAnswer = ReadAnswer | { readonly kind: 'withheld'; readonly bytes: number }
+
+/** The peer's row has `NodeRead.ownHash`. */
+export interface SameAnswer {
+  readonly kind: 'same'
+  readonly mayLackWrites: boolean
+}
 
 const absent: VersionsAnswer = { kind: 'versions', versions: [], objectHash: hashObject([]) }
 
@@ -70,8 +78,19 @@ export class ReplicaReader {
     }
   }
 
+  /** Returns the hash of this node's row, or null unless that row is in memory and intact. */
+  hashHere(key: ObjectKey): Uint8Array | null {
+    const { store } = this.#context
+    try {
+      return store.isLoaded(key) ? (store.read(key)?.objectHash ?? null) : null
+    } catch {
+      // The read of the row meets the same error, and reports it.
+      return null
+    }
+  }
+
   /** Reads from a peer. It calls back once, by the deadline, and possibly before it returns. */
-  readPeer(read: NodeRead, onAnswer: (answer: NodeAnswer) => void): void {
+  readPeer(read: NodeRead, onAnswer: (answer: NodeAnswer | SameAnswer) => void): void {
     const { peers, clock } = this.#context
     const { node, own, reservedBytes, trace } = read
     const sentMs = clock.monotonic()
@@ -81,7 +100,7 @@ export class ReplicaReader {
       kind: 'read',
       bucket: read.key.bucket,
       key: read.key.key,
-      objectHash: own?.objectHash ?? noBytes,
+      objectHash: own?.objectHash ?? read.ownHash ?? noBytes,
       fallback: read.source === 'hints',
       reservedBytes,
       waitMs: isLarge ? peerWaitMs(leftMs) : 0
@@ -122,13 +141,13 @@ export class ReplicaReader {
   }
 }
 
-function toAnswer(outcome: Outcome<'read'>, own: VersionsAnswer | null): NodeAnswer {
+function toAnswer(outcome: Outcome<'read'>, own: VersionsAnswer | null): NodeAnswer | SameAnswer {
   if (outcome.kind !== 'readReply') return { kind: readFailureOf(outcome) }
   const { object, watermark, mayLackWrites } = outcome
   if (outcome.damaged) return { kind: 'damaged' }
   if (outcome.withheldBytes > 0) return { kind: 'withheld', bytes: outcome.withheldBytes }
   if (outcome.same) {
-    if (own === null) return { kind: 'failed' }
+    if (own === null) return { kind: 'same', mayLackWrites }
     return { kind: 'versions', versions: own.versions, objectHash: own.objectHash, mayLackWrites }
   }
   if (object.length === 0) return { ...absent, watermark, mayLackWrites }
@@ -217,6 +236,10 @@ export class LargeCopies {
 
   #read(read: NodeRead): NodeAnswer | Promise<NodeAnswer> {
     if (read.node === this.#context.selfId) return this.#reader.readHere(read)
-    return new Promise((resolve) => this.#reader.readPeer(read, resolve))
+    return new Promise((resolve) =>
+      this.#reader.readPeer({ ...read, ownHash: null }, (answer) =>
+        resolve(answer.kind === 'same' ? { kind: 'failed' } : answer)
+      )
+    )
   }
 }

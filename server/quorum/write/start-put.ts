@@ -41,7 +41,7 @@ export function startPut(
 
   // 2. Make the new version, and merge it into this node's copy.
   const create = creatorOf(context, write, route.role, rules, confirmation)
-  const staged = stageWrite(context, write.key, create, route)
+  const staged = stageWrite(context, write, create, route)
 
   // 3. Send the merged object to the other replicas.
   const replication = new WriteReplication(context, write, route, staged, memory)
@@ -53,15 +53,15 @@ export function startPut(
 /** Creates the new version and stages it, in one batch with the hints that this node keeps. The rows must be loaded. */
 function stageWrite(
   { local, hints }: CoordinatorContext,
-  key: ObjectKey,
+  { key, change }: KeyWrite,
   create: CreateVersion,
   { role, handoff }: WriteRoute
 ): StagedWrite {
-  if (hints === null || handoff === null) return local.applyWrite(key, create)
+  if (hints === null || handoff === null) return local.applyWrite(key, change, create)
   const { own, kept } = handoff
   if (role === 'fallback')
     return hints.applyWrite(key, create, own === null ? kept : [own, ...kept])
-  return local.applyWrite(key, create, (versions) => hints.changes(kept, key, versions))
+  return local.applyWrite(key, change, create, (versions) => hints.changes(kept, key, versions))
 }
 
 /** Chooses how the version is made: from a stamp, from a plain value, or from patches. */

@@ -9,7 +9,7 @@ import { bucketDropped, bucketNameOf, modeOf } from '../../../storage/rows/store
 import type { WriteRules } from '../../../storage/versions/apply-write.ts'
 import { isLargeValue, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
-import { bytesOfWrite } from '../../../storage/versions/write.ts'
+import { bytesOfWrite, mayRemain } from '../../../storage/versions/write.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { objectBytesOf } from '../../config/object-bytes.ts'
 import type { Hold } from '../../process/fair-share.ts'
@@ -144,7 +144,8 @@ export class WriteBatches {
     const { selfId, hints, hintStore, health, replicasOf } = this.#context
     const { key, change } = write
     if (room === null) return { row: true }
-    const values = (row: Row) => room.noteHeld(row.versions)
+    const values = (row: Row) =>
+      room.noteHeld(row.versions.filter((held) => mayRemain(change, modeOf(key), held)))
     if (hints === null) return { row: true, values }
     const isDown = (id: string) => id !== selfId && !health.accepts(id, kindOfWrite(change))
     const targets = () =>
@@ -246,7 +247,7 @@ const waitShare = 0.75
 export class WriteRoom {
   /** The caller releases it. */
   readonly memory: Hold
-  /** The bytes of the write and, after the first attempt, of the row. A row with large values always takes a second attempt. */
+  /** The bytes of the write and, after the first attempt, of the versions that may remain. A large one of those takes a second attempt. */
   objectBytes: number
   readonly #context: CoordinatorContext
   readonly #writeBytes: number
@@ -259,7 +260,7 @@ export class WriteRoom {
     this.objectBytes = this.#writeBytes
   }
 
-  /** Notes the versions that this node holds for the key, and returns those whose values may be loaded now. */
+  /** Notes the versions of this node that may remain beside the write, and returns those whose values may be loaded now. */
   noteHeld(held: Versions): Versions {
     this.objectBytes = valueBytesOf(held) + this.#writeBytes
     this.#lacksValues = this.#lackingBytes > 0 && held.some(isLargeValue)

@@ -313,6 +313,7 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Proc
   const store = await Store.open({
     database: disk,
     rowCacheBytes: 0,
+    valueCacheBytes: 0,
     timers,
     readRounds: new ReadRounds({ ...timers, set: () => ({}), atEndOfTick: queueMicrotask }),
     random: options.random,

@@ -195,7 +195,7 @@ test('rows on a node that is not their replica are handed over without any chang
     }
     const create = (held: Held) => applyWrite(key, held, write, node.store.dotGenerator, rules)
     await cluster.sim.settle(
-      loaded(node.store, key, () => node.replica.local.applyWrite(key, create))
+      loaded(node.store, key, () => node.replica.local.applyWrite(key, write, create))
     )
   }
   cluster.keys.push(...names)
