@@ -94,6 +94,7 @@ function watchedData(
     checkKey: (bucket, key) => data.checkKey(bucket, key),
     get: (bucket, key, options) => data.get(bucket, key, options),
     getStable: (key, options) => data.getStable(key, options),
+    show: (key, versions) => data.show(key, versions, {}),
     page: (request) => listings.page({ ...request, timeoutMs: config.http.defaultTimeoutMs }),
     holdFor: (request) => memory.partOf(request)
   }

@@ -9,7 +9,7 @@ import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { compareGenerations, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
-import { liveVersions } from '../../storage/versions/version.ts'
+import { liveVersions, type Versions } from '../../storage/versions/version.ts'
 import type { StableView } from '../data/data-request.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { KeyPage } from '../quorum/list/listings.ts'
@@ -48,6 +48,10 @@ export interface StreamParts {
 /** Why keys are read. The keys of a `scan` come in order, so the cursor's scan moves past them. A `change` can be any key. */
 type ReadCause = 'scan' | 'change'
 
+/** The rows that a page has brought, by key. Those keys need no read. */
+type ListedRows = ReadonlyMap<string, Versions>
+
+const noRows: ListedRows = new Map()
 /** A stream with more changed keys waiting drops them, and scans instead. */
 const pendingBytesMax = mebi
 /** The memory that a waiting key takes beyond its characters. */
@@ -79,6 +83,8 @@ export class PrefixStream implements Watcher {
   readonly #sent: SentKeys
   /** The values that have been read and not sent yet. */
   readonly #unsent: Hold
+  /** The values that the current page has brought. */
+  readonly #listed: Hold
   /** The keys that must be read again, each with the monotonic time since which its reads have failed. */
   readonly #retries = new Map<string, number>()
   /** The keys that have had a notice since their last read. */
@@ -111,6 +117,7 @@ export class PrefixStream implements Watcher {
     this.alarm = new Alarm(parts.timers, request.client)
     this.#sent = new SentKeys(modeOf({ bucket: this.#bucket }))
     this.#unsent = parts.data.holdFor(request.client.memory)
+    this.#listed = parts.data.holdFor(request.client.memory)
     this.#isFirstScan = request.from === 'present'
   }
 
@@ -144,6 +151,7 @@ export class PrefixStream implements Watcher {
       }
     } finally {
       this.#unsent.release()
+      this.#listed.release()
       subscriptions.delete(this)
     }
   }
@@ -243,12 +251,29 @@ export class PrefixStream implements Watcher {
    */
   async #finishScan(scan: Scan, lastKey: Buffer | null): Promise<void> {
     this.#cursor = { ...this.#cursor, scan }
-    for await (const page of this.#pages(scan.after.length > 0 ? scan.after : null, lastKey)) {
+    // A later scan sends few of its keys, so only the first one asks for the rows.
+    const hold = scan.isFirst ? this.#listed : null
+    for await (const page of this.#pages(
+      scan.after.length > 0 ? scan.after : null,
+      lastKey,
+      hold
+    )) {
+      const rows = this.#usableRows(page)
+      if (rows.size > 0) await this.#renewBookmark()
       const nowMs = this.#clock.now()
-      for (const keys of wantedGroups(this.#cursor, page, nowMs)) await this.#deliverAll(keys)
+      for (const keys of wantedGroups(this.#cursor, page, nowMs)) await this.#deliverAll(keys, rows)
+      this.#listed.release()
       if (page.last !== null) this.#cursor = passKey(this.#cursor, page.last, [])
     }
     await this.#endScan(scan.target)
+  }
+
+  /** A key that waits for another read may get it before its turn in the page, and must not go back then. */
+  #usableRows({ entries }: KeyPage): ListedRows {
+    const rows = new Map<string, Versions>()
+    for (const { key, whole } of entries) if (whole !== null) rows.set(latin1Of(key), whole)
+    for (const key of this.#retries.keys()) rows.delete(key)
+    return rows
   }
 
   async #endScan(target: Checkpoint): Promise<void> {
@@ -261,7 +286,7 @@ export class PrefixStream implements Watcher {
   /** Lists the prefix up to `lastKey`, and returns the digest of its changes after the checkpoint. */
   async #digestAfter(checkpoint: Checkpoint, lastKey: Buffer): Promise<number> {
     let digest = 0
-    for await (const { entries } of this.#pages(null, lastKey)) {
+    for await (const { entries } of this.#pages(null, lastKey, null)) {
       const nowMs = this.#clock.now()
       for (const entry of entries.filter(({ key }) => key.compare(lastKey) <= 0))
         digest = addToDigest(digest, checkpoint, entry, nowMs)
@@ -274,11 +299,15 @@ export class PrefixStream implements Watcher {
    * keys, which would otherwise overflow during a long scan and start the next one. It also sends the cursor, because many
    * pages in a row may have no event.
    */
-  async *#pages(after: Buffer | null, lastKey: Buffer | null): AsyncGenerator<KeyPage> {
+  async *#pages(
+    after: Buffer | null,
+    lastKey: Buffer | null,
+    hold: Hold | null
+  ): AsyncGenerator<KeyPage> {
     const prefix = Buffer.from(this.#request.prefix)
     for (;;) {
       const page = await this.#withRetries(() =>
-        this.#parts.reads.page(this.#bucket, prefix, after)
+        this.#parts.reads.page(this.#bucket, prefix, after, hold)
       )
       yield page
       if (page.last === null || (lastKey !== null && page.last.compare(lastKey) >= 0)) return
@@ -290,8 +319,8 @@ export class PrefixStream implements Watcher {
   }
 
   /** Delivers the next keys of a scan, and returns only when no key waits for another read. */
-  async #deliverAll(keys: readonly string[]): Promise<void> {
-    await this.#deliver(keys, 'scan')
+  async #deliverAll(keys: readonly string[], rows: ListedRows): Promise<void> {
+    await this.#deliver(keys, 'scan', rows)
     while (this.#retries.size > 0) {
       await pause(this.#parts.timers, this.#retryMs)
       await this.#deliver([...this.#retries.keys()], 'change')
@@ -299,16 +328,18 @@ export class PrefixStream implements Watcher {
   }
 
   /** Reads the keys and sends their events. A key whose state is not certain yet joins the retries. */
-  async #deliver(keys: readonly string[], cause: ReadCause): Promise<void> {
+  async #deliver(keys: readonly string[], cause: ReadCause, rows = noRows): Promise<void> {
     const { reads, subscriptions, sentKeysMax } = this.#parts
     for (let at = 0; at < keys.length; ) {
       const wave = keys.slice(at, at + this.#waveKeys)
       at += wave.length
       const quorum = this.#readQuorum()
-      const read = (key: string) =>
-        reads.read(keyOf(this.#bucket, latin1Bytes(key)), quorum, this.#unsent)
+      const read = (name: string) => {
+        const [key, row] = [keyOf(this.#bucket, latin1Bytes(name)), rows.get(name)]
+        return row === undefined ? reads.read(key, quorum, this.#unsent) : reads.show(key, row)
+      }
       const results = await Promise.allSettled(wave.map(read))
-      await this.#renewBookmark()
+      if (!wave.every((key) => rows.has(key))) await this.#renewBookmark()
       await Promise.all(wave.map(() => subscriptions.turns.take()))
       this.#throwIfEnded()
       const sentBytes = this.#handleWave(wave, results, cause)

@@ -1,8 +1,10 @@
 import { AnnealError } from '../../core/errors.ts'
 import { inlineValueBytesMax } from '../../core/limits.ts'
+import { sumOf } from '../../core/lists.ts'
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
+import type { Versions } from '../../storage/versions/version.ts'
 import type { StableView } from '../data/data-request.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { outOfMemory } from '../process/request-memory.ts'
@@ -16,7 +18,7 @@ import { watchQuorum } from './watch-quorum.ts'
 interface StreamReadsParts {
   readonly cluster: Pick<WatchedCluster, 'ring' | 'otherIds' | 'fetchRecords'>
   readonly peers: Pick<WatchPeers, 'ask'>
-  readonly data: Pick<WatchedData, 'getStable' | 'page'>
+  readonly data: Pick<WatchedData, 'getStable' | 'show' | 'page' | 'holdFor'>
   readonly subscriptions: Subscriptions
 }
 
@@ -39,7 +41,7 @@ export class StreamReads {
   readonly #pages = new SharedWork(concurrentPages)
   readonly #fetches = new SharedWork(1)
   readonly #bookmarks = new SharedWork(1)
-  readonly #counted = new WeakSet<StableView>()
+  readonly #counted = new WeakSet<StableView | KeyPage>()
 
   constructor(parts: StreamReadsParts) {
     this.#parts = parts
@@ -63,20 +65,47 @@ export class StreamReads {
     return result
   }
 
-  /** Lists the keys that follow `after`, with the headers of all their versions. Errors: those of a listing. */
-  async page(bucket: Buffer, prefix: Buffer, after: Buffer | null): Promise<KeyPage> {
-    const name = JSON.stringify([bucket, prefix, after].map((bytes) => bytes?.toString('latin1')))
+  /** Returns what `read` would for a row that a page has brought. A majority agrees on it, so no later read goes back behind it. */
+  async show(key: ObjectKey, versions: Versions): Promise<StableView> {
+    return { versions, isSloppy: false, view: await this.#parts.data.show(key, versions) }
+  }
+
+  /**
+   * Lists the keys that follow `after`, with the headers of all their versions. With a `hold`, the page brings the small rows
+   * too, if memory is free. They count against the hold of the first stream that receives them.
+   *
+   * Errors: those of a listing.
+   */
+  async page(
+    bucket: Buffer,
+    prefix: Buffer,
+    after: Buffer | null,
+    hold: Hold | null
+  ): Promise<KeyPage> {
+    const { data, subscriptions } = this.#parts
+    const bounds = [bucket, prefix, after].map((bytes) => bytes?.toString('latin1'))
+    const name = JSON.stringify([...bounds, hold === null])
     const all = keysWithPrefix(bucket, prefix)
-    await this.#parts.subscriptions.turns.take(name)
-    return this.#pages.run(name, () =>
-      this.#parts.data.page({
-        range: after === null ? all : keysAfter(all, after),
-        limit: pageKeys,
-        r: watchQuorum,
-        sloppy: false,
-        withDead: true
-      })
-    )
+    await subscriptions.turns.take(name)
+    const page = await this.#pages.run(name, () => {
+      const valueMemory = hold === null ? undefined : data.holdFor(undefined)
+      const range = after === null ? all : keysAfter(all, after)
+      return data
+        .page({
+          range,
+          limit: pageKeys,
+          r: watchQuorum,
+          sloppy: false,
+          withDead: true,
+          valueMemory
+        })
+        .finally(() => valueMemory?.release())
+    })
+    if (hold === null || this.#counted.has(page)) return page
+    if (!hold.tryKeep(sumOf(page.entries, ({ whole }) => valueBytesOf(whole ?? []))))
+      return { ...page, entries: page.entries.map((entry) => ({ ...entry, whole: null })) }
+    this.#counted.add(page)
+    return page
   }
 
   /** Resolves with a bookmark that was issued after this call. */

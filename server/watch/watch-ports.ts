@@ -8,6 +8,7 @@ import type { Ring } from '../../ring/ring.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import type { Generation } from '../../storage/rows/stored-bucket.ts'
+import type { Versions } from '../../storage/versions/version.ts'
 import type { KeyView, RequestOptions, StableView } from '../data/data-request.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { Hold } from '../process/fair-share.ts'
@@ -84,6 +85,8 @@ export interface WatchedData {
   get(bucket: string, key: string, options: RequestOptions): Promise<KeyView>
   /** Reads a state of the key that no later read at this quorum goes back behind. */
   getStable(key: ObjectKey, options: { r: QuorumSpec; sloppy: boolean }): Promise<StableView>
+  /** Shows the versions that a page has brought, as `getStable` would. */
+  show(key: ObjectKey, versions: Versions): KeyView | Promise<KeyView>
   /** Lists one page of keys, within the default time limit of a request. */
   page(request: Omit<PageRequest, 'timeoutMs'>): Promise<KeyPage>
   /** Returns an empty hold on memory. It counts against the request, or without a request against the node itself. */

@@ -90,8 +90,8 @@ export const restoreMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/watch/prefix-stream.ts',
-        find: 'wave.map(read)) await this.#renewBookmark()',
-        replace: 'wave.map(read))'
+        find: 'if (!wave.every((key) => rows.has(key))) await this.#renewBookmark()',
+        replace: ''
       }
     ]
   },
