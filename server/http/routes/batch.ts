@@ -1,5 +1,7 @@
+import { assert } from '../../../core/assert.ts'
 import { totalLength } from '../../../core/bytes.ts'
 import { AnnealError, badBody, type ErrorCode } from '../../../core/errors.ts'
+import { sumOf } from '../../../core/lists.ts'
 import { optionalIsoTime } from '../../../core/wording.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import type { KeysApi } from '../../api/data-api.ts'
@@ -10,6 +12,7 @@ import { requestsPerTick } from '../../gateway/tick-queue.ts'
 import type { FairShare } from '../../process/fair-share.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App } from '../http-context.ts'
+import { groupOperations, idOfKey, joinedPatch, type OperationGroup } from '../kv/batch-groups.ts'
 import { idempotencyKeyOf } from '../kv/idempotency-key.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { conditionsOf } from '../kv/preconditions.ts'
@@ -38,6 +41,10 @@ interface ResultStatus {
 interface OperationResult extends ResultStatus {
   /** The whole result as a JSON object, in parts. */
   readonly json: Buffer[]
+  /** The revision that an increment has written. */
+  readonly revision?: bigint | undefined
+  /** The result of a patch without its document, for a response that has no room for that. */
+  readonly brief?: OperationResult
 }
 
 /** The JSON of a write that has succeeded. */
@@ -86,20 +93,17 @@ function countParts(body: unknown, partsMax: number): number | null {
   const { ops } = Object(body)
   if (!Array.isArray(ops) || ops.length === 0 || ops.length > partsMax) return null
   const singles = ops.map((operation) => Object(operation)).filter(({ op }) => op !== 'set')
-  return new Set(singles.map(keyOf)).size === ops.length ? ops.length : null
+  return new Set(singles.map(idOfKey)).size === ops.length ? ops.length : null
 }
 
-function keyOf({ bucket, key }: BatchOperation): string {
-  return JSON.stringify([bucket, key])
-}
-
-/** Yields the operations that start in one tick. Each sibling of a `set` counts as an operation, because it costs as much. */
-function* slicesPerTick(operations: readonly BatchOperation[]): Generator<BatchOperation[]> {
-  let slice: BatchOperation[] = []
+/** Yields the groups that start in one tick. */
+function* slicesPerTick(groups: readonly OperationGroup[]): Generator<OperationGroup[]> {
+  let slice: OperationGroup[] = []
   let weight = 0
-  for (const operation of operations) {
-    slice.push(operation)
-    weight += Math.max(1, operation.siblings?.length ?? 1)
+  for (const group of groups) {
+    slice.push(group)
+    // Each sibling of a `set` counts as an operation, because it costs as much.
+    weight += sumOf(group, ({ siblings }) => Math.max(1, siblings?.length ?? 1))
     if (weight < requestsPerTick) continue
     yield slice
     slice = []
@@ -118,6 +122,8 @@ class BatchRun {
   #noRoom: unknown = null
   /** The audit log gets only the first refusal of a batch. */
   #hasAuditedRefusal = false
+  /** The JSON of the result of each operation that has ended. */
+  readonly #results = new Map<BatchOperation, Buffer[]>()
 
   constructor(route: BatchRouteParts, call: HttpCall, options: WriteRequest) {
     this.#route = route
@@ -131,42 +137,49 @@ class BatchRun {
    */
   async runAll(operations: readonly BatchOperation[]): Promise<Buffer[][]> {
     const { ticket } = this.#call
-    const results: Promise<Buffer[]>[] = []
-    const lastByKey = new Map<string, Promise<Buffer[]>>()
-    for (const slice of slicesPerTick(operations)) {
-      const reads: Promise<Buffer[]>[] = []
-      for (const operation of slice) {
-        const key = keyOf(operation)
-        const run = () => this.#runAndRecord(operation)
-        const result = lastByKey.get(key)?.then(run) ?? run()
-        lastByKey.set(key, result)
-        results.push(result)
+    const { keys } = this.#route
+    const groups = groupOperations(operations, (bucket) => keys.typeOf(bucket))
+    const started: Promise<void>[] = []
+    const lastByKey = new Map<string, Promise<void>>()
+    for (const slice of slicesPerTick(groups)) {
+      const reads: Promise<void>[] = []
+      for (const group of slice) {
+        const [first] = group
+        const key = idOfKey(first)
+        const run = () => this.#runIfAllowed(group)
+        const running = lastByKey.get(key)?.then(run) ?? run()
+        lastByKey.set(key, running)
+        started.push(running)
         // Every operation on a document reads the document.
-        const isDocument = this.#route.keys.typeOf(operation.bucket) === 'crdt'
-        if (operation.op === 'get' || isDocument) reads.push(result)
+        if (first.op === 'get' || keys.typeOf(first.bucket) === 'crdt') reads.push(running)
       }
-      if (results.length === operations.length) break
+      if (started.length === groups.length) break
       // The reads finish before more operations start, because their values take memory.
       await Promise.all([ticket.nextTurn(), ...reads])
       // The remaining operations are refused if the access token has expired or has been revoked.
       ticket.reauthenticate()
     }
-    return Promise.all(results)
+    await Promise.all(started)
+    return operations.map((operation) => {
+      const json = this.#results.get(operation)
+      assert(json !== undefined, 'every operation has a result')
+      return json
+    })
   }
 
-  async #runAndRecord(operation: BatchOperation): Promise<Buffer[]> {
+  #record(operation: BatchOperation, { status, code, json }: OperationResult): void {
     const { ticket } = this.#call
-    const { status, code, json } = await this.#runIfAllowed(operation)
     if (ticket.hasParts) {
       if (operation.op !== 'set') ticket.finishPart(operation.op, status)
       if (code !== undefined) this.#route.statistics.countProblem(code)
     } else ticket.countKey(operation.op === 'get', status)
-    return json
+    this.#results.set(operation, json)
   }
 
-  /** Runs one operation if the access token allows it. An error becomes the result of the operation. */
-  async #runIfAllowed(operation: BatchOperation): Promise<OperationResult> {
-    const { op, bucket, key } = operation
+  /** Runs a group if the access token allows it, and records the results. */
+  async #runIfAllowed(group: OperationGroup): Promise<void> {
+    const [first] = group
+    const { op, bucket, key } = first
     const { ticket } = this.#call
     const { audit, statistics } = this.#route
     const access = op === 'get' ? 'read' : 'write'
@@ -174,10 +187,54 @@ class BatchRun {
     if (refusal !== null) {
       if (!this.#hasAuditedRefusal) audit.refusal(this.#call, ticket.tokenName, refusal)
       this.#hasAuditedRefusal = true
-      return resultOf(problemOf(withApplied(refusal)))
+      const result = resultOf(problemOf(withApplied(refusal)))
+      for (const operation of group) this.#record(operation, result)
+      return
     }
-    statistics.countBucketRequests(bucket.toWellFormed(), 1)
-    statistics.observeKey(access, bucket, key)
+    statistics.countBucketRequests(bucket.toWellFormed(), group.length)
+    for (const _ of group) statistics.observeKey(access, bucket, key)
+    if (op === 'patch') await this.#runPatches(group)
+    else if (op === 'increment') await this.#runIncrements(group)
+    else this.#record(first, await this.#attempt(first))
+  }
+
+  /**
+   * Writes patches as one, because every write stores the whole document. A patch that is refused must fail alone. A refusal
+   * has written nothing, so each half of the group then runs on its own.
+   */
+  async #runPatches(patches: readonly BatchOperation[]): Promise<void> {
+    const [first, ...others] = patches
+    assert(first !== undefined, 'a group has an operation')
+    const result = await this.#attempt(joinedPatch([first, ...others]))
+    if (others.length > 0 && result.status >= 400 && result.status < 500) {
+      await this.#runPatches(patches.slice(0, patches.length >> 1))
+      await this.#call.ticket.nextTurn()
+      await this.#runPatches(patches.slice(patches.length >> 1))
+    } else for (const patch of patches) this.#record(patch, this.#briefUnlessFitting(result))
+  }
+
+  /** Runs equal increments at once, so that they share a round. They get their results in the order of the writes. */
+  async #runIncrements(increments: OperationGroup): Promise<void> {
+    const results = await Promise.all(increments.map((increment) => this.#attempt(increment)))
+    for (const [i, result] of results.sort(compareByRevision).entries())
+      this.#record(increments[i] as BatchOperation, result)
+  }
+
+  /** If the response has no room for the document of a patch, the patch is still applied, so it must not fail. */
+  #briefUnlessFitting(result: OperationResult): OperationResult {
+    if (result.brief === undefined) return result
+    try {
+      this.#growResponse(totalLength(result.json))
+      return result
+    } catch {
+      return result.brief
+    }
+  }
+
+  /** Runs one operation. An error becomes its result. */
+  async #attempt(operation: BatchOperation): Promise<OperationResult> {
+    const { op, bucket } = operation
+    const { ticket } = this.#call
     // Each operation gets a hold of its own. If they shared the hold of the request, all of them could exceed the limit at once.
     const memory = this.#route.memory.hold(ticket.party)
     // A timeout that the client has chosen is that of the whole batch. Otherwise one slow key must not use up the time of the later ones.
@@ -253,20 +310,13 @@ class BatchRun {
     return resultOf({ status, context, etag, revision })
   }
 
-  /** Returns the document like a get. If the response has no room for it, the patch is still applied, so it returns the reply. */
+  /** Returns the document like a get. */
   async #patch(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
     const { bucket, key, ops, ttl } = operation
     const request = { ...options, operations: parseOperations(ops), ttlSeconds: ttl ?? undefined }
     const { view, context, etag } = await this.#route.keys.patch(bucket, key, request)
-    const reply = resultOf({ status: 204, context, etag })
-    if (view?.state !== 'found') return reply
-    const result = resultOfView(view)
-    try {
-      this.#growResponse(totalLength(result.json))
-      return result
-    } catch {
-      return reply
-    }
+    const brief = resultOf({ status: 204, context, etag })
+    return view?.state === 'found' ? { ...resultOfView(view), brief } : brief
   }
 
   async #increment(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
@@ -274,7 +324,8 @@ class BatchRun {
     const request = { ...options, ttlSeconds: ttl ?? undefined, by: BigInt(by ?? 1) }
     const reply = await this.#route.keys.increment(bucket, key, request)
     const value = btoa(String(reply.value))
-    return resultOf({ ...replyJson(reply), status: 200, contentType: 'text/plain', value })
+    const result = resultOf({ ...replyJson(reply), status: 200, contentType: 'text/plain', value })
+    return { ...result, revision: reply.revision }
   }
 
   async #touch(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
@@ -307,6 +358,15 @@ class BatchRun {
       throw thrown
     }
   }
+}
+
+/** Orders results by their writes. A failure has no revision, and comes last. */
+function compareByRevision(
+  { revision: a }: OperationResult,
+  { revision: b }: OperationResult
+): number {
+  if (a === undefined || b === undefined) return Number(a === undefined) - Number(b === undefined)
+  return Number(a - b)
 }
 
 /** Returns the causal context of an operation. A client may send null or an empty string for none. */
