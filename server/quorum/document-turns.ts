@@ -22,6 +22,11 @@ export class DocumentTurns {
     this.#timers = timers
   }
 
+  /** Resolves when the turns that are queued now have ended. */
+  get free(): Promise<void> {
+    return this.#free
+  }
+
   /** Runs `work` on states or patches of `bytes`: at once if they are small, and otherwise in its turn. `work` must not wait for another turn. */
   run<T>(bytes: number, work: () => T | Promise<T>): T | Promise<T> {
     if (bytes <= smallBytesMax) return work()

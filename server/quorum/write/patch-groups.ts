@@ -7,7 +7,7 @@ import type { PatchWrite } from '../../../storage/versions/write.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { CoordinatorRole, KeyWrite, WriteResult } from './key-write.ts'
 
-/** The longest that a patch waits for the previous version of its document, which may be waiting for a far replica. */
+/** How long a patch waits for the previous version of its document, which may be waiting for a far replica. */
 const waitMsMax = 10
 const patchesMax = 256
 
@@ -51,6 +51,8 @@ export class PatchGroups {
     while (queue[0] !== undefined) {
       const writing = this.#run(queue[0], takeGroup(queue))
       await withTimeLimit(this.#context.deadlines, waitMsMax, writing)
+      // The next group would only queue up for its turn. Each small group there costs as much as one large group.
+      await Promise.race([writing, this.#context.documentTurns.free])
     }
     this.#waiting.delete(id)
   }
