@@ -62,6 +62,7 @@ import {
 } from './process/system-ports.ts'
 import { openTracing } from './process/tracing.ts'
 import { usageProbe } from './process/usage.ts'
+import { collectionCache } from './redis/commands/collection-cache.ts'
 import { redisChanges } from './redis/commands/command-list.ts'
 import { RedisListener } from './redis/redis-listener.ts'
 import { SupervisedNode } from './supervisor/supervised-node.ts'
@@ -101,6 +102,7 @@ interface ProcessParts
 export async function runNode(start: NodeStart, extraRoutes: ExtraRoutes): Promise<void> {
   const { config } = start
   Buffer.poolSize = bufferSlabBytes
+  collectionCache.bytesMax = memoryBudget(config.storage).collectionCacheBytes
   registerSecrets(config)
   loadSourceMap()
   const { id, data } = config.node

@@ -40,6 +40,8 @@ export interface MemoryBudget {
   readonly rowCacheBytes: number
   /** The large values that clients have read. */
   readonly valueCacheBytes: number
+  /** The decoded Redis collections. They are a part of the old heap, and the script worker may keep as much again. */
+  readonly collectionCacheBytes: number
   /** The Bloom filters that let the write of a new key skip its lookup. */
   readonly keyFilterBytes: number
   /** LevelDB's cache of blocks that it had to copy or decompress. */
@@ -59,10 +61,11 @@ export function memoryBudget(storage: Config['storage']): MemoryBudget {
   const isRoomy = totalBytes >= roomyBudgetBytes
   // In a large budget, the cache of values has the room that the write buffer cannot use. In another, the old heap gives it up.
   const [valuesPercent, oldHeapPercent] = totalBytes >= largeBudgetBytes ? [9, 24] : [6, 18]
+  const oldHeapBytes = Math.max(share(oldHeapPercent, 4 * gibi), oldHeapBytesMin)
   return {
     totalBytes,
     youngHeapBytes: youngHeapBytesMin + extraYoungBytes,
-    oldHeapBytes: Math.max(share(oldHeapPercent, 4 * gibi), oldHeapBytesMin),
+    oldHeapBytes,
     lazyHeapBytes: isRoomy ? Math.min(totalBytes / 4, 192 * mebi) : 0,
     requestBytes: share(15, gibi),
     stagedBytes: share(4, 32 * mebi),
@@ -70,6 +73,7 @@ export function memoryBudget(storage: Config['storage']): MemoryBudget {
     flushOverlapBytes: share(4, writeBufferBytesMax),
     rowCacheBytes,
     valueCacheBytes: isRoomy ? Math.min(rowCacheBytes, share(valuesPercent, 2 * gibi)) : 0,
+    collectionCacheBytes: isRoomy ? Math.min(Math.floor(oldHeapBytes / 8), 64 * mebi) : 0,
     keyFilterBytes: share(4, totalBytes),
     blockCacheBytes: Math.min(Math.floor(rowCacheBytes / 3), gibi),
     tableIndexBytes: share(11, totalBytes)

@@ -9,6 +9,7 @@ import { asBuffer, latin1Bytes } from '../../../core/bytes.ts'
 import { collectionMembersMax } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { compareText } from '../../../core/order.ts'
+import { SortedList } from './sorted-list.ts'
 
 /** What a member maps to, by the name that TYPE replies. */
 export interface Payloads {
@@ -56,9 +57,13 @@ export function collectionTypeOf(contentType: string): CollectionType | undefine
 /** An entry with its JSON, so that a list of commands encodes each entry at most once. */
 interface Item<T extends CollectionType> {
   readonly entry: Entry<T>
+  /** The score in a sorted set. In a hash or a set, it is a number that grows with each new member. */
+  readonly order: number
   /** Null until it is needed. A read never needs it. */
   json: string | null
 }
+
+type SortedItems<T extends CollectionType> = SortedList<Item<T>, Item<CollectionType>>
 
 /** A hash, a set or a sorted set in memory. Its members, and the values of a hash, are byte strings. */
 export class Collection<T extends CollectionType = CollectionType> {
@@ -66,8 +71,9 @@ export class Collection<T extends CollectionType = CollectionType> {
   readonly #items = new Map<string, Item<T>>()
   /** The encoded size: a bracket, and each item with the comma or bracket after it. It is null until the first `put`. */
   #bytes: number | null = null
-  /** The result of `#inOrder`, or null after a change. */
-  #ordered: Item<T>[] | null = null
+  /** Null until a command needs the order. From then on, each change keeps it. */
+  #ordered: SortedItems<T> | null = null
+  #nextOrder = 0
 
   constructor(type: T) {
     this.type = type
@@ -84,7 +90,7 @@ export class Collection<T extends CollectionType = CollectionType> {
       const collection = new Collection(type)
       for (const item of items) {
         const entry = formats[type].fromJson(item)
-        collection.#items.set(entry[0], { entry, json: null })
+        collection.#items.set(entry[0], collection.#itemOf(entry, collection.#items.get(entry[0])))
       }
       return collection
     } catch {
@@ -112,9 +118,26 @@ export class Collection<T extends CollectionType = CollectionType> {
     return this.#items.get(member)?.entry[1]
   }
 
-  /** Returns all entries: those of a sorted set in the order of their scores, and others in the order of insertion. */
-  entries(): Entry<T>[] {
-    return this.#inOrder().map((item) => item.entry)
+  /**
+   * Returns the entries with the ranks [from, to), or all of them. Those of a sorted set are in the order of their scores, and
+   * others in the order of insertion.
+   */
+  entries(from = 0, to = this.size): Entry<T>[] {
+    return this.#inOrder()
+      .slice(from, to)
+      .map((item) => item.entry)
+  }
+
+  /** Returns the rank of a member, or null if it is missing. */
+  rankOf(member: string): number | null {
+    const item = this.#items.get(member)
+    if (item === undefined) return null
+    return this.#inOrder().rankOfFirst((other) => compareItems(other, item) >= 0)
+  }
+
+  /** Returns the rank of the first entry that passes the test, or the size. All later entries must pass it too. */
+  rankOfFirst(passes: (entry: Entry<T>) => boolean): number {
+    return this.#inOrder().rankOfFirst((item) => passes(item.entry))
   }
 
   /** Adds or replaces entries. If `checkSize` throws at the new encoded size and number of members, nothing changes. */
@@ -124,17 +147,21 @@ export class Collection<T extends CollectionType = CollectionType> {
     let bytes = this.#bytes
     let members = this.size
     for (const entry of entries) {
-      const item = { entry, json: null }
       const replaced = added.get(entry[0]) ?? this.#items.get(entry[0])
+      const item = this.#itemOf(entry, replaced)
       bytes += this.#sizeOf(item)
       if (replaced === undefined) members++
       else bytes -= this.#sizeOf(replaced)
       added.set(entry[0], item)
     }
     checkSize?.(bytes, members)
-    for (const [member, item] of added) this.#items.set(member, item)
+    for (const [member, item] of added) {
+      const replaced = this.#items.get(member)
+      if (replaced !== undefined) this.#ordered?.delete(replaced)
+      this.#ordered?.add(item)
+      this.#items.set(member, item)
+    }
     this.#bytes = bytes
-    this.#ordered = null
   }
 
   /** Removes a member, and returns whether it was present. */
@@ -142,14 +169,23 @@ export class Collection<T extends CollectionType = CollectionType> {
     const item = this.#items.get(member)
     if (item === undefined) return false
     if (this.#bytes !== null) this.#bytes -= this.#sizeOf(item)
-    this.#ordered = null
+    this.#ordered?.delete(item)
     return this.#items.delete(member)
   }
 
   encode(): Buffer {
     assert(this.size > 0, 'a key is deleted with its last member')
-    const items = this.#inOrder().map((item) => this.#jsonOf(item))
+    const items = this.#inOrder()
+      .slice(0, this.size)
+      .map((item) => this.#jsonOf(item))
     return Buffer.from(`[${items.join(',')}]`)
+  }
+
+  /** A field of a hash keeps its place when it gets another value. */
+  #itemOf(entry: Entry<T>, replaced: Item<T> | undefined): Item<T> {
+    const [, payload] = entry
+    const order = typeof payload === 'number' ? payload : (replaced?.order ?? this.#nextOrder++)
+    return { entry, order, json: null }
   }
 
   #jsonOf(item: Item<T>): string {
@@ -162,19 +198,15 @@ export class Collection<T extends CollectionType = CollectionType> {
     return Buffer.byteLength(this.#jsonOf(item)) + 1
   }
 
-  #inOrder(): Item<T>[] {
-    if (this.#ordered !== null) return this.#ordered
-    this.#ordered = [...this.#items.values()]
-    if (this.type === 'zset') this.#ordered.sort(compareByScore)
+  #inOrder(): SortedItems<T> {
+    this.#ordered ??= new SortedList(this.#items.values(), compareItems)
     return this.#ordered
   }
 }
 
-/** Orders the items of a sorted set. Members with equal scores are in the order of their bytes. */
-function compareByScore<T extends CollectionType>(a: Item<T>, b: Item<T>): number {
-  const [memberA, scoreA] = a.entry
-  const [memberB, scoreB] = b.entry
-  return scoreA === scoreB ? compareText(memberA, memberB) : Number(scoreA) - Number(scoreB)
+/** Members with equal scores are in the order of their bytes. */
+function compareItems(a: Item<CollectionType>, b: Item<CollectionType>): number {
+  return a.order === b.order ? compareText(a.entry[0], b.entry[0]) : a.order - b.order
 }
 
 const printableAscii = /^[ -~]*$/

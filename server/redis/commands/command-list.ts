@@ -303,13 +303,17 @@ class RunningList {
 
   /** Ends the list early and without an effect. It asks for twice the room so far, because further replies will follow. */
   askForRoom(): Effect {
+    this.#key.abandon()
     return repliesTooLarge(Math.min(2 * this.#replies.length, this.#key.replyBytesMax))
   }
 
   /** Returns the next value and the replies. Errors: `quota_exceeded` for a transaction that would store a value in a full database. */
   finish(): Effect {
     const { isTransaction, reachedQuota } = this.#header
-    if (this.hasTooLargeReplies) return repliesTooLarge(this.#replies.length)
+    if (this.hasTooLargeReplies) {
+      this.#key.abandon()
+      return repliesTooLarge(this.#replies.length)
+    }
     const next = this.#key.close()
     const result = this.#replies.finish()
     // A transaction fails as a whole. If only its HSET were refused, the DEL before it would lose the old value.

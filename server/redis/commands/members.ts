@@ -2,6 +2,7 @@
 
 import { randomInt } from 'node:crypto'
 import { sumOf } from '../../../core/lists.ts'
+import { ascending } from '../../../core/order.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
 import { double, pairs, type Reply } from '../reply.ts'
 import type { CollectionType, Entry } from './collection.ts'
@@ -15,6 +16,7 @@ import {
   type KeyCommand,
   optionOf
 } from './key-command.ts'
+import type { OpenKey } from './open-key.ts'
 
 export const scanNote = 'It returns all matches at once, as Valkey does for a small collection.'
 const int64Max = 2n ** 63n - 1n
@@ -40,30 +42,40 @@ export function countOf(text: string): number {
   return count < 0n ? fail('value is out of range, must be positive') : Number(count)
 }
 
-/** Chooses `count` different items in their order, or `-count` items that may repeat. */
-export function sample<T>(items: readonly T[], count: number): T[] {
-  if (count >= 0 || items.length === 0) {
-    let wanted = count
-    return items.filter((_, i) => Math.random() * (items.length - i) < wanted && wanted-- > 0)
-  }
+/** Chooses `count` different entries in their order, or `-count` entries that may repeat. */
+export function sample<T extends CollectionType>(key: OpenKey, type: T, count: number): Entry<T>[] {
+  const { size } = key.collection(type)
+  if (size === 0 || count >= size) return key.entries(type)
   if (-count > repeatsMax)
     fail(`value is out of range: ask for at most ${repeatsMax} random members at once`)
-  return Array.from({ length: -count }, () => items[randomInt(items.length)] as T)
+  const ranks =
+    count < 0 ? Array.from({ length: -count }, () => randomInt(size)) : differentRanks(count, size)
+  return ranks.flatMap((rank) => key.entries(type, rank, rank + 1))
+}
+
+/** Chooses `count` different numbers below `size` with Floyd's algorithm, and sorts them. */
+function differentRanks(count: number, size: number): number[] {
+  const ranks = new Set<number>()
+  for (let last = size - count; last < size; last++) {
+    const rank = randomInt(last + 1)
+    ranks.add(ranks.has(rank) ? last : rank)
+  }
+  return [...ranks].sort(ascending)
 }
 
 /** Defines HRANDFIELD, SRANDMEMBER or ZRANDMEMBER. `withOption` adds the values or scores. */
 export function randomMembers(type: CollectionType, withOption?: string): KeyCommand['run'] {
   return (key, [countText, option, ...extra]) => {
-    if (countText === undefined) return sample(key.entries(type), 1)[0]?.[0] ?? null
+    if (countText === undefined) return sample(key, type, 1)[0]?.[0] ?? null
     if (option !== undefined && withOption === undefined) failSyntax()
     const count = integerOf(countText)
     // The count must have a negation in 64 bits.
     if (count < -int64Max)
       fail(`value is out of range, value must between ${-int64Max} and ${int64Max}`)
-    if (option === undefined) return membersOf(sample(key.entries(type), Number(count)))
+    if (option === undefined) return membersOf(sample(key, type, Number(count)))
     if (extra.length > 0 || optionOf(option) !== withOption) failSyntax()
     if (count > int64Max / 2n || count < -int64Max / 2n) fail('value is out of range')
-    return pairsOf(sample(key.entries(type), Number(count)))
+    return pairsOf(sample(key, type, Number(count)))
   }
 }
 

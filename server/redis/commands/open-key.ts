@@ -1,9 +1,10 @@
-import { asBuffer, latin1Bytes, latin1Of } from '../../../core/bytes.ts'
+import { latin1Bytes, latin1Of } from '../../../core/bytes.ts'
 import { collectionMembersMax, mebi } from '../../../core/limits.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
 import type { Value } from '../../paxos/command.ts'
 import { ReplyError } from '../reply.ts'
-import { Collection, type CollectionType, type Entry } from './collection.ts'
+import { Collection, type CollectionType, collectionTypeOf, type Entry } from './collection.ts'
+import { collectionCache } from './collection-cache.ts'
 
 /** The last time that has a year of four digits, as HTTP and exports need. */
 export const storedExpiryMsMax = Date.UTC(10_000) - 1
@@ -16,13 +17,6 @@ const entrySteps = 30
 const stringBytesPerStep = 8
 /** How much larger than the largest value a reply may be. The reply with a collection has markers for each member. */
 const replyOverheadBytesMax = 16 * mebi
-
-/**
- * A cache of the collection that was closed last, with its encoding. Each list of a round starts from the value that the
- * previous list has left, so a busy key is decoded only once. Commands change a collection in place, so `decode` empties
- * the cache when it uses it.
- */
-let lastClosed: { readonly bytes: Uint8Array; readonly collection: Collection } | null = null
 
 /** A key while a list of commands runs on it. The stored value is decoded and encoded at most once. */
 export class OpenKey {
@@ -78,10 +72,11 @@ export class OpenKey {
     return content instanceof Collection && content.is(type) ? content : failType()
   }
 
-  entries<T extends CollectionType>(type: T): Entry<T>[] {
-    const collection = this.collection(type)
-    this.steps += collection.size * entrySteps
-    return collection.entries()
+  /** Like `Collection.entries`, and counts the steps. */
+  entries<T extends CollectionType>(type: T, from?: number, to?: number): Entry<T>[] {
+    const entries = this.collection(type).entries(from, to)
+    this.steps += entries.length * entrySteps
+    return entries
   }
 
   /** Adds or replaces entries, and returns the number of new members. */
@@ -167,8 +162,13 @@ export class OpenKey {
   close(): Value | null | undefined {
     const value = this.#isChanged ? this.#encoded() : this.#stored
     if (value !== null && this.#content instanceof Collection)
-      lastClosed = { bytes: value.bytes, collection: this.#content }
+      collectionCache.add(this.#content, value.bytes)
     return this.#isChanged ? value : undefined
+  }
+
+  /** Ends a list without an effect. The list will run again, and finds an unchanged collection in the cache. */
+  abandon(): void {
+    if (!this.#isChanged) this.close()
   }
 
   #decoded(): string | Collection | null {
@@ -205,12 +205,8 @@ function failType(): never {
 
 /** Returns the collection in a value. Any other value is a string, even a malformed collection. */
 function decode({ contentType, bytes }: Value): string | Collection {
-  const last = lastClosed
-  if (last?.collection.contentType === contentType && asBuffer(bytes).equals(last.bytes)) {
-    lastClosed = null
-    return last.collection
-  }
-  return Collection.decode(contentType, bytes) ?? latin1Of(bytes)
+  const cached = collectionTypeOf(contentType) && collectionCache.take(contentType, bytes)
+  return cached ?? Collection.decode(contentType, bytes) ?? latin1Of(bytes)
 }
 
 function encode(

@@ -1,5 +1,5 @@
 /** Ranges of a sorted set: by rank, by score, or by member. */
-import type { Entry } from './collection.ts'
+import type { Collection, Entry } from './collection.ts'
 import { parseAnyDouble } from './floats.ts'
 import {
   beforeZeroByte,
@@ -10,26 +10,64 @@ import {
   optionOf
 } from './key-command.ts'
 import { membersOf, pairsOf } from './members.ts'
+import type { OpenKey } from './open-key.ts'
 
 type Scored = Entry<'zset'>
 export type RangeKind = 'rank' | 'score' | 'lex'
 
-/** Parses a range, and returns the function that selects its entries. */
-export function parseSortedSetRange(
+/** The entries of a range. Only `slice` reads them, so a count or a page costs no more in a large range. */
+export interface SelectedRange {
+  readonly length: number
+  /** Neither index may be negative. */
+  slice(from: number, to: number): Scored[]
+}
+
+/** Parses a range, and finds its entries. A reversed range starts at its highest entry, and names that bound first. */
+export function selectRange(
+  key: OpenKey,
   kind: RangeKind,
-  min = '',
-  max = '',
+  [start = '', end = '']: readonly (string | undefined)[],
   isReversed = false
-): (ascending: Scored[]) => Scored[] {
-  const directed = (entries: Scored[]) => (isReversed ? entries.reverse() : entries)
+): SelectedRange {
   if (kind === 'rank') {
-    const [start, end] = [Number(integerOf(min)), Number(integerOf(max))]
-    return (entries) => directed(entries).slice(start, end === -1 ? undefined : end + 1)
+    const [first, last] = [Number(integerOf(start)), Number(integerOf(end))]
+    const { size } = key.collection('zset')
+    const from = Math.max(0, first < 0 ? first + size : first)
+    const to = Math.min(size, (last < 0 ? last + size : last) + 1)
+    return isReversed ? reversed(ranks(key, size - to, size - from)) : ranks(key, from, to)
   }
+  if (isReversed) return reversed(selectRange(key, kind, [end, start]))
   const boundOf = kind === 'score' ? scoreBound : memberBound
-  const [first, last] = isReversed ? [-1, 1] : [1, -1]
-  const [hasBegun, hasNotEnded] = [boundOf(min, first), boundOf(max, last)]
-  return (entries) => directed(entries).filter((entry) => hasBegun(entry) && hasNotEnded(entry))
+  const [hasBegun, hasNotEnded] = [boundOf(start, 1), boundOf(end, -1)]
+  const set = key.collection('zset')
+  // The members are in the order of their bytes only if all have one score.
+  if (kind === 'lex' && !hasOneScore(set))
+    return key.entries('zset').filter((entry) => hasBegun(entry) && hasNotEnded(entry))
+  return ranks(
+    key,
+    set.rankOfFirst(hasBegun),
+    set.rankOfFirst((entry) => !hasNotEnded(entry))
+  )
+}
+
+function hasOneScore(set: Collection<'zset'>): boolean {
+  const lowest = set.entries(0, 1)[0]?.[1]
+  return set.rankOfFirst(([, score]) => score !== lowest) === set.size
+}
+
+/** The entries with the ranks [first, end). */
+function ranks(key: OpenKey, first: number, end: number): SelectedRange {
+  if (first >= end) return []
+  return {
+    length: end - first,
+    slice: (from, to) => key.entries('zset', first + from, Math.min(first + to, end))
+  }
+}
+
+function reversed(range: SelectedRange): SelectedRange {
+  const { length } = range
+  const mirrored = (index: number) => Math.max(0, length - index)
+  return { length, slice: (from, to) => range.slice(mirrored(to), mirrored(from)).reverse() }
 }
 
 /** `side` is 1 if the range lies above the bound, and -1 if it lies below. */
@@ -73,9 +111,9 @@ export function readRange(fixedKind?: RangeKind, fixedIsReversed?: boolean): Key
       fail('syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX')
     if (kind === 'lex' && hasScores)
       fail('syntax error, WITHSCORES not supported in combination with BYLEX')
-    const inRange = parseSortedSetRange(kind, min, max, isReversed)(key.entries('zset'))
-    const page = offset < 0 ? [] : inRange.slice(offset, limit < 0 ? undefined : offset + limit)
-    const found = kind === 'rank' ? inRange : page
+    const range = selectRange(key, kind, [min, max], isReversed)
+    const from = kind === 'rank' ? 0 : offset
+    const found = from < 0 ? [] : range.slice(from, limit < 0 ? range.length : from + limit)
     return hasScores ? pairsOf(found) : membersOf(found)
   }
 }

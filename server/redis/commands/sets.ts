@@ -29,7 +29,7 @@ export const setCommands: readonly KeyCommand[] = [
   writes('spop', -2, (key, [countText, ...extra]) => {
     if (extra.length > 0) failSyntax()
     const count = countOf(countText ?? '1')
-    const members = membersOf(sample(key.entries('set'), count))
+    const members = membersOf(sample(key, 'set', count))
     key.remove('set', members)
     return countText === undefined ? (members[0] ?? null) : set(members)
   }),

@@ -19,7 +19,7 @@ import {
   scanNote
 } from './members.ts'
 import type { OpenKey } from './open-key.ts'
-import { parseSortedSetRange, type RangeKind, readRange } from './ranges.ts'
+import { type RangeKind, readRange, selectRange } from './ranges.ts'
 
 const { reads, writes } = commandsOf('sorted sets')
 
@@ -32,8 +32,8 @@ export const sortedSetCommands: readonly KeyCommand[] = [
   reads('zmscore', -3, (key, members) => members.map((member) => scoreOf(key, member))),
   rank('zrank', false),
   rank('zrevrank', true),
-  reads('zcount', 4, (key, args) => inRange('score', key, args).length),
-  reads('zlexcount', 4, (key, args) => inRange('lex', key, args).length),
+  reads('zcount', 4, (key, args) => selectRange(key, 'score', args).length),
+  reads('zlexcount', 4, (key, args) => selectRange(key, 'lex', args).length),
   reads('zrange', -4, readRange()),
   reads('zrevrange', -4, readRange('rank', true)),
   reads('zrangebyscore', -4, readRange('score', false)),
@@ -54,12 +54,9 @@ function scoreOf(key: OpenKey, member = ''): Reply {
   return score === undefined ? null : double(score)
 }
 
-function inRange(kind: RangeKind, key: OpenKey, [min, max]: readonly string[]): string[] {
-  return membersOf(parseSortedSetRange(kind, min, max)(key.entries('zset')))
-}
-
-function inOrder(key: OpenKey, isReversed: boolean) {
-  return isReversed ? key.entries('zset').reverse() : key.entries('zset')
+function inRange(kind: RangeKind, key: OpenKey, bounds: readonly string[]): string[] {
+  const range = selectRange(key, kind, bounds)
+  return membersOf(range.slice(0, range.length))
 }
 
 function add(key: OpenKey, args: readonly string[]): Reply {
@@ -102,12 +99,14 @@ function add(key: OpenKey, args: readonly string[]): Reply {
 }
 
 function rank(name: string, isReversed: boolean): KeyCommand {
-  return reads(name, -3, (key, [member, option, ...extra]) => {
+  return reads(name, -3, (key, [member = '', option, ...extra]) => {
     if (extra.length > 0) failArity(name)
     if (option !== undefined && optionOf(option) !== 'withscore') failSyntax()
-    const index = inOrder(key, isReversed).findIndex((entry) => entry[0] === member)
-    if (option === undefined) return index < 0 ? null : index
-    return index < 0 ? nullArray : [index, scoreOf(key, member)]
+    const set = key.collection('zset')
+    const ascending = set.rankOf(member)
+    if (ascending === null) return option === undefined ? null : nullArray
+    const index = isReversed ? set.size - 1 - ascending : ascending
+    return option === undefined ? index : [index, scoreOf(key, member)]
   })
 }
 
@@ -115,7 +114,7 @@ function pop(name: string, isReversed: boolean): KeyCommand {
   return writes(name, -2, (key, [countText, ...extra]) => {
     if (extra.length > 0) failSyntax()
     const count = countOf(countText ?? '1')
-    const popped = inOrder(key, isReversed).slice(0, count)
+    const popped = selectRange(key, 'rank', ['0', '-1'], isReversed).slice(0, count)
     key.remove('zset', membersOf(popped))
     return countText === undefined
       ? popped.flatMap(([member, score]) => [member, double(score)])

@@ -4,6 +4,7 @@ import { Worker } from 'node:worker_threads'
 import { LRUCache } from 'lru-cache'
 import { AnnealError, codeOf } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/maps.ts'
+import { collectionCache } from '../commands/collection-cache.ts'
 import { type ScriptJob, type ScriptResult, stoppedResult } from './script-job.ts'
 
 const scriptMsMax = 1000
@@ -101,6 +102,7 @@ async function startWorker(): Promise<Worker> {
   // The extension differs between the source and the bundle.
   const program = new URL(`./script-worker${extname(import.meta.url)}`, import.meta.url)
   const worker = new Worker(program, {
+    workerData: collectionCache.bytesMax,
     resourceLimits: { maxOldGenerationSizeMb: workerHeapMibMax }
   })
   // `once` reports an error to the job that is running. Any other error must not end the process.

@@ -1,8 +1,9 @@
 /** The thread of `ScriptRunner`. It sends one message when it is ready, and then one result for each job. */
 import { Console } from 'node:console'
 import { Writable } from 'node:stream'
-import { parentPort } from 'node:worker_threads'
+import { parentPort, workerData } from 'node:worker_threads'
 import { LRUCache } from 'lru-cache'
+import { collectionCache } from '../commands/collection-cache.ts'
 import { evaluateScript } from './evaluate-script.ts'
 import { LuaSandbox } from './lua-sandbox.ts'
 import { type ScriptJob, type ScriptResult, ScriptStopped, stoppedResult } from './script-job.ts'
@@ -24,6 +25,7 @@ async function run(job: ScriptJob): Promise<ScriptResult> {
   }
 }
 
+collectionCache.bytesMax = workerData
 // Emscripten prints a warning for a string that is not UTF-8, which does not belong in the node's log.
 globalThis.console = new Console(new Writable({ write: (_chunk, _encoding, done) => done() }))
 // The first sandbox takes far longer than the others, and that must not count against the deadline of a script.

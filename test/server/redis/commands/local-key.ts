@@ -2,6 +2,7 @@ import type { Value } from '../../../../server/paxos/command.ts'
 import {
   type CommandListOptions,
   listCommand,
+  neededReplyBytes,
   repliesOf
 } from '../../../../server/redis/commands/command-list.ts'
 
@@ -14,7 +15,7 @@ export class LocalKey {
   /** The result of the latest list that has changed the key, which a proposer would keep in a receipt. */
   writtenResult: Uint8Array = Buffer.of()
 
-  /** Returns the encoded replies, or null if the watched revision is outdated. */
+  /** Returns the encoded replies, or null if the watched revision is outdated or the replies have no room. */
   async list(
     commands: readonly (readonly string[])[],
     options: Partial<CommandListOptions> = {}
@@ -45,6 +46,7 @@ export class LocalKey {
       this.revision++
       this.writtenResult = result
     }
+    if (neededReplyBytes(result) !== null) return null
     return repliesOf(result)?.map((reply) => reply.toString('latin1')) ?? null
   }
 
