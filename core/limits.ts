@@ -12,6 +12,11 @@ export const inlineValueBytesMax = 4 * kibi
 /** Hard ceiling for `limits.maxValueBytes`. */
 export const valueBytesCeiling = 64 * mebi
 
+/** The largest JSON body of a request: the largest value in base64, plus 1 MiB. */
+export function jsonBodyBytesMax(maxValueBytes: number): number {
+  return Math.ceil((maxValueBytes * 4) / 3) + mebi
+}
+
 /** Hard ceiling for `limits.maxKeyBytes`, for keys and for bucket names. */
 export const keyBytesCeiling = 16 * kibi
 
@@ -106,7 +111,7 @@ export const storedMetaBytesMax = 2 * metaBytesMax
 /** The most operations in one batch request. */
 export const batchOperationsMax = 1000
 
-/** The most members of a hash, a set or a sorted set. Every command decodes the whole collection. */
+/** The most members of a hash, a set or a sorted set. Every write encodes the whole collection. */
 export const collectionMembersMax = 50_000
 
 /** The most keys in one page of a listing. */

@@ -1,4 +1,3 @@
-import { hasCode } from '../../client/client-error.ts'
 import type { AnnealClient, BatchResult } from '../../client/index.ts'
 import { latin1Of } from '../../core/bytes.ts'
 import { keyText } from '../../core/key-text.ts'
@@ -14,6 +13,7 @@ import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import { notify, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
+import { type ImportLimits, limitsOf } from './limits-of.ts'
 import { RedisShards } from './redis-shards.ts'
 import { tooLarge } from './redis-source.ts'
 import { setTypeIfUnused } from './set-type-if-unused.ts'
@@ -106,23 +106,10 @@ async function verifyEmptyDatabases(
   }
 }
 
-type Limits = Awaited<ReturnType<typeof limitsOf>>
-
-/** Asks a node for its limits. Without the right to read the settings, only the writes find a key that is too large. */
-async function limitsOf(client: AnnealClient) {
-  const { settings } = await client.config().catch((thrown: unknown) => {
-    if (hasCode(thrown, 'forbidden')) return { settings: [] }
-    throw thrown
-  })
-  const limit = (wanted: string) =>
-    Number(settings.find(({ name }) => name === wanted)?.value ?? Infinity)
-  return { keyBytes: limit('limits.maxKeyBytes'), valueBytes: limit('limits.maxValueBytes') }
-}
-
 interface CopyParts {
   readonly source: RedisShards
   readonly database: number
-  readonly limits: Limits
+  readonly limits: ImportLimits
   readonly report: RedisImportReport
 }
 

@@ -1,7 +1,7 @@
 import { createReadStream } from 'node:fs'
-import type { BatchResult, Quorum } from '../../client/index.ts'
+import type { AnnealClient, BatchResult, Quorum } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
-import { mebi } from '../../core/limits.ts'
+import { jsonBodyBytesMax, mebi } from '../../core/limits.ts'
 import { isoTime } from '../../core/wording.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
@@ -10,10 +10,11 @@ import { printable, showCount } from '../common/format.ts'
 import { quorumOption, reviveOption } from '../common/options.ts'
 import { clearLine, notify, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
+import { type ImportLimits, limitsOf } from './limits-of.ts'
 import { BadLine, type LineSibling, type ParsedLine, parseLine } from './line-format.ts'
 import { firstCall, withRetries } from './retry.ts'
 import { setTypeIfUnused } from './set-type-if-unused.ts'
-import { splitLines } from './split-lines.ts'
+import { type LineLimits, splitLines } from './split-lines.ts'
 
 type ImportCommand = Invocation<{
   readonly into?: string
@@ -41,6 +42,11 @@ interface ImportJson {
 
 /** The longest line. It has room for the largest key, with 64 MiB of siblings, in base64. */
 const lineMebibytesMax = 96
+const whyDropped = {
+  'long line': `it is longer than ${lineMebibytesMax} MiB`,
+  'long string':
+    'it has a value that is too large for the cluster: split the value, or raise limits.maxValueBytes'
+}
 /** The JSON document lists at most this many bad lines. Stderr names all of them. */
 const badLinesKeptMax = 100
 const linesPerProgress = 2000
@@ -247,10 +253,10 @@ async function importLines(
     await writer.add({ number, bucket, type, key: line.entry.key, siblings })
   }
 
-  for await (const bytes of splitLines(chunksOf(file, terminal), lineMebibytesMax * mebi)) {
+  for await (const bytes of splitLines(chunksOf(file, terminal), lineLimitsOf(client))) {
     const number = ++report.counts.lines
     try {
-      if (bytes === null) throw new BadLine(`it is longer than ${lineMebibytesMax} MiB`)
+      if (typeof bytes === 'string') throw new BadLine(whyDropped[bytes])
       const line = parseLine(bytes)
       if (line !== null) await importLine(line, number)
     } catch (thrown) {
@@ -261,6 +267,19 @@ async function importLines(
       await terminal.out(`${clearLine}${showCount(report.counts.written, 'line')} imported\r`)
   }
   await writer.finish()
+}
+
+/** A string that is longer than the body of a batch cannot be written. The first long line makes the import ask for that limit. */
+function lineLimitsOf(client: AnnealClient): LineLimits {
+  let limits: ImportLimits | null = null
+  return {
+    bytesMax: lineMebibytesMax * mebi,
+    uncheckedBytesMax: jsonBodyBytesMax(0),
+    async stringLengthMax() {
+      limits ??= await withRetries(() => limitsOf(client))
+      return jsonBodyBytesMax(limits.valueBytes)
+    }
+  }
 }
 
 function hasExpired({ expires }: LineSibling): boolean {

@@ -1,7 +1,7 @@
 import type { FastifyContextConfig, FastifyInstance, FastifyRequest } from 'fastify'
 import { AnnealError, badBody, codeOf } from '../../core/errors.ts'
 import { hasTooManyValues } from '../../core/json.ts'
-import { atomicValueBytesMax, mebi } from '../../core/limits.ts'
+import { atomicValueBytesMax, jsonBodyBytesMax } from '../../core/limits.ts'
 import { parseJsonBody } from './json-body.ts'
 import { atomicPath } from './schemas/atomic.ts'
 
@@ -41,8 +41,7 @@ async function checkEmpty({ call, method, routeOptions }: FastifyRequest): Promi
 
 /** Parses every body but a key's as JSON, since many clients send no content type, or that of a form. */
 export function parseJsonBodies(app: FastifyInstance, maxValueBytes: number): void {
-  // The largest value in base64, plus 1 MiB.
-  const bytesMax = Math.ceil((maxValueBytes * 4) / 3) + mebi
+  const bytesMax = jsonBodyBytesMax(maxValueBytes)
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', (request, _payload, done) => {
     const { countParts, startsInHandler } = request.routeOptions.config

@@ -152,6 +152,7 @@ test('bad lines are named by number, and the others are imported in order', asyn
     named.sort((a, b) => a - b),
     [3, 4, 5, 6, 7, 8, 9, 10]
   )
+  assert.match(stderr, /line 9: it has a value that is too large for the cluster/)
   assert.equal((await anneal('get bad k')).stdout, 'last')
 })
 

@@ -3,20 +3,41 @@ import { Readable } from 'node:stream'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { BadLine, parseLine } from '../../../cli/bulk/line-format.ts'
-import { splitLines } from '../../../cli/bulk/split-lines.ts'
+import { type LineLimits, splitLines } from '../../../cli/bulk/split-lines.ts'
+
+async function linesOf(texts: readonly string[], limits: LineLimits): Promise<string[]> {
+  const lines: string[] = []
+  const chunks = Readable.from(texts.map((text) => Buffer.from(text)))
+  for await (const line of splitLines(chunks, limits)) lines.push(Buffer.from(line).toString())
+  return lines
+}
 
 test('lines do not depend on how the stream is cut, and a long one is dropped alone', async () => {
   const chunks = fc.array(fc.string({ unit: fc.constantFrom('a', 'b', '\n'), maxLength: 6 }))
   const property = fc.asyncProperty(chunks, async (texts) => {
-    const lines = []
-    for await (const line of splitLines(Readable.from(texts.map((text) => Buffer.from(text))), 3)) {
-      lines.push(line && Buffer.from(line).toString())
-    }
+    const stringLengthMax = () => assert.fail('no line needs the limit of the cluster')
+    const lines = await linesOf(texts, { bytesMax: 3, uncheckedBytesMax: 1000, stringLengthMax })
     const expected = texts.join('').split('\n')
     if (expected.at(-1) === '') expected.pop()
     assert.deepEqual(
       lines,
-      expected.map((line) => (line.length > 3 ? null : line))
+      expected.map((line) => (line.length > 3 ? 'long line' : line))
+    )
+  })
+  await fc.assert(property)
+})
+
+test('a line is dropped for a string that is too long, however it is escaped and cut', async () => {
+  const text = fc.string({ unit: fc.constantFrom('a', 'u', '"', '\\', '\n', '\0'), maxLength: 8 })
+  const rows = fc.array(fc.array(text, { maxLength: 3 }))
+  const property = fc.asyncProperty(rows, fc.integer({ min: 1, max: 20 }), async (lines, cut) => {
+    const stream = lines.map((strings) => `${JSON.stringify(strings)}\n`).join('')
+    const limits = { bytesMax: Infinity, uncheckedBytesMax: 5, stringLengthMax: async () => 5 }
+    assert.deepEqual(
+      await linesOf(stream.match(new RegExp(`.{1,${cut}}`, 'gs')) ?? [], limits),
+      lines.map((strings) =>
+        strings.some(({ length }) => length > 5) ? 'long string' : JSON.stringify(strings)
+      )
     )
   })
   await fc.assert(property)
