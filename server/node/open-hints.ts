@@ -49,7 +49,7 @@ const deliveryTimeoutMsMin = 10_000
 /** Opens the hint store and prepares the delivery of its hints. */
 export async function openHints(needs: HintNeeds): Promise<HintedHandoff> {
   const { config, log } = needs.ports
-  const { store, storageState } = needs.storage
+  const { store, storageState, space } = needs.storage
   const { selfId, peers, clock, placement } = needs.network
   const onRangeMissed: PriorityMarks['missed'] = (...write) => needs.marks.missed(...write)
   const hints = await HintStore.open({
@@ -59,6 +59,7 @@ export async function openHints(needs: HintNeeds): Promise<HintedHandoff> {
     partitionOf: placement.partitionOf,
     onRangeMissed,
     bytesPerTargetMax: config.hints.maxBytesPerTarget,
+    onReplace: (bytesBefore, bytesAfter) => space.noteHint(bytesBefore, bytesAfter),
     onUnreadable: (thrown) => storageState.fail(AnnealError.from(thrown)),
     followDamage: storageState.onSystemRowDamage
   })

@@ -46,6 +46,8 @@ export interface HintStoreOptions {
   readonly partitionOf: (key: ObjectKey) => number
   /** A hint was dropped, so the target needs anti-entropy for the partition soon. */
   readonly onRangeMissed: (partition: number, target: string) => void
+  /** A hint was added, replaced or deleted. The sizes are those of its content, or 0 if it is missing. */
+  readonly onReplace: (bytesBefore: number, bytesAfter: number) => void
   /** Files that hold hints are unreadable. */
   readonly onUnreadable: (thrown: unknown) => void
   /** Subscribes to damaged system rows. */
@@ -200,6 +202,7 @@ export class HintStore {
     this.#largestBytes = Math.max(this.#largestBytes, bytes)
     const hint = { target, partition: partitionOf(key), bytes, storedMs, versions: merged }
     this.#indexer.noteChange(row, held === null ? null : this.#indexed(held), hint)
+    this.#options.onReplace(held === null ? 0 : held.bytes - row.length, content.length)
     return [
       { type: 'put', key: row, content },
       { type: 'put', key: hintEntryKey(target, key), content: noBytes }
@@ -297,6 +300,7 @@ export class HintStore {
     if (!equalBytes(held.objectHash, objectHash)) return 'changed'
     const row = hintRowKey(target, key)
     this.#indexer.noteChange(row, this.#indexed(held), null)
+    this.#options.onReplace(held.bytes - row.length, 0)
     const { store } = this.#options
     const deletions = deletionsOf([row, hintEntryKey(target, key)])
     // If a crash loses the deletion, the hint is delivered again.

@@ -37,6 +37,7 @@ export const areas: readonly RowRange[] = [
 
 const firstAreaOf = (prefix: number) => areas.findIndex(({ from }) => from[0] === prefix)
 const [firstObjects = 0, firstValues = 0] = [...Buffer.from('ov')].map(firstAreaOf)
+export const hintArea = firstAreaOf(hintPrefix)
 const transientAreas = new Map(transientPrefixes.map((prefix) => [prefix, firstAreaOf(prefix)]))
 
 /** The bytes that `liveBytes` counts for each row beyond its bucket, key and object. They never leave the node. */
@@ -57,8 +58,6 @@ export class SpaceCounters {
   /** Whether the counters have changed since `encode`. */
   isChanged = false
   readonly #dead = new Float64Array(areas.length)
-  /** A moving average of the size of hints, because a deletion does not tell the size. */
-  #hintBytes = 1024
 
   get deadBytes(): number {
     return this.deadIn(0, areas.length)
@@ -82,23 +81,22 @@ export class SpaceCounters {
     this.#free(-growth)
   }
 
-  /** Counts the system rows that a batch deletes. */
+  /** Counts the replacement of a hint, from the sizes of its content. A missing hint has the size 0. */
+  noteHint(bytesBefore: number, bytesAfter: number): void {
+    this.#add(hintArea, bytesBefore)
+    this.#free(bytesBefore - bytesAfter)
+  }
+
+  /** Counts the keys of the system rows that a batch deletes. */
   noteBatch(operations: readonly DatabaseOperation[]): void {
     for (const operation of operations) {
+      if (operation.type === 'put') continue
       const prefix = operation.key[0] ?? 0
-      if (operation.type === 'put') {
-        if (prefix !== hintPrefix) continue
-        this.#hintBytes += (operation.value.length - this.#hintBytes) >> 4
-        this.#free(-operation.value.length)
-        continue
-      }
       if (prefix === indexPrefix) this.indexDeletions.note(operation.key, 1)
       if (prefix === hintEntryPrefix) this.indexDeletions.note(operation.key, hintEntryWeight)
       const area = transientAreas.get(prefix)
-      const valueBytes = prefix === hintPrefix ? this.#hintBytes : 0
-      this.#free(valueBytes)
       // The key is stored twice: in the row, and in the marker of its deletion.
-      if (area !== undefined) this.#add(area, 2 * operation.key.length + valueBytes)
+      if (area !== undefined) this.#add(area, 2 * operation.key.length)
     }
   }
 

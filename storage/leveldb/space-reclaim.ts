@@ -7,7 +7,7 @@ import { createSleeper, type Sleeper } from '../../core/waiting.ts'
 import type { Levels, Throttle } from '../rows/database.ts'
 import { type RowRange, spaceRange } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
-import { areas, type SpaceCounters } from './space-counters.ts'
+import { areas, hintArea, type SpaceCounters } from './space-counters.ts'
 
 export interface ReclaimOptions {
   /** Null if the database has no tables. The reclaim then never runs. */
@@ -241,7 +241,10 @@ export class SpaceReclaim {
   async #planStep(first: number): Promise<{ end: number; bytes: number }> {
     const bytesMax = this.#stepBytesMax
     let end = first + 1
-    for (let endMax = areas.length; end < endMax; ) {
+    // Delivered hints die all at once. A step that went on beyond them would rewrite the live rows there.
+    const hasDeadHints =
+      first <= hintArea && this.#options.counters.deadIn(hintArea, hintArea + 1) > 0
+    for (let endMax = hasDeadHints ? hintArea + 1 : areas.length; end < endMax; ) {
       const middle = Math.ceil((end + endMax) / 2)
       if ((await this.#sizeOf(first, middle)) <= bytesMax) end = middle
       else endMax = middle - 1

@@ -4,7 +4,7 @@ import { kibi, mebi } from '../../core/limits.ts'
 import { areas, SpaceCounters } from '../../storage/leveldb/space-counters.ts'
 import { type ReclaimOptions, SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
 import type { Levels } from '../../storage/rows/database.ts'
-import { hintPrefix, makeObjectKey, type RowRange } from '../../storage/rows/keys.ts'
+import { makeObjectKey, type RowRange } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { VirtualTime } from '../simulator/world/virtual-time.ts'
 import { silentLog } from '../support/silent-log.ts'
@@ -149,10 +149,17 @@ test('the space of a burst of deletes comes back when it has ended, while overwr
 
 test('delivered hints count as freed, like deleted rows', () => {
   const counters = new SpaceCounters()
-  const key = Buffer.of(hintPrefix)
-  counters.noteBatch([{ type: 'put', key, value: Buffer.alloc(kibi) }])
-  counters.noteBatch([{ type: 'del', key }])
+  counters.noteHint(0, kibi)
+  counters.noteHint(kibi, 0)
   assert.equal(counters.freedBytes, kibi)
+})
+
+test('the space of delivered hints comes back without a rewrite of the rows beside them', async () => {
+  const database = new Database(30 * gibi)
+  database.start()
+  database.counters.noteHint(3 * gibi, 0)
+  await database.time.advance(10 * minuteMs)
+  assert.deepEqual([database.counters.deadBytes, database.rewrittenBytes], [0, 0])
 })
 
 test('a restart compacts the deletes that were waiting, but not the overwrites', async () => {

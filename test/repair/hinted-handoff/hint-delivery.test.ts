@@ -110,6 +110,7 @@ class Bench {
       log: silentLog,
       bytesPerTargetMax: 1e9,
       partitionOf: () => 7,
+      onReplace() {},
       onUnreadable() {},
       onRangeMissed() {},
       followDamage() {}

@@ -4,6 +4,7 @@ import fc from 'fast-check'
 import { includesPlace } from '../../../storage/hints/hint-places.ts'
 import { allHints, hintRowKey, isHintRowKey } from '../../../storage/hints/hint-row.ts'
 import { HintStore, type HintStoreOptions } from '../../../storage/hints/hint-store.ts'
+import { SpaceCounters } from '../../../storage/leveldb/space-counters.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Store } from '../../../storage/rows/store.ts'
@@ -65,6 +66,7 @@ async function open(
     log: silentLog,
     bytesPerTargetMax: 1e9,
     partitionOf: (key) => key.key[0] ?? 0,
+    onReplace() {},
     onUnreadable() {},
     onRangeMissed: (partition, target) => missed.push(`${target}/${partition}`),
     followDamage: (callback) => {
@@ -156,6 +158,7 @@ test('every scan reports unreadable hint files', async () => {
     log: silentLog,
     bytesPerTargetMax: 1e9,
     partitionOf: () => 0,
+    onReplace() {},
     onUnreadable: (thrown) => unreadable.push(thrown),
     onRangeMissed() {},
     followDamage() {}
@@ -273,6 +276,7 @@ describe('hints', () => {
         log: silentLog,
         bytesPerTargetMax: 1e9,
         partitionOf: (key) => key.key[0] ?? 0,
+        onReplace() {},
         onUnreadable() {},
         onRangeMissed() {},
         followDamage() {}
@@ -326,6 +330,7 @@ describe('hints', () => {
       log: silentLog,
       bytesPerTargetMax: 1e9,
       partitionOf: (key) => key.key[0] ?? 0,
+      onReplace() {},
       onUnreadable() {},
       onRangeMissed() {},
       followDamage() {}
@@ -566,3 +571,23 @@ async function twoObjects(): Promise<[Versions, Versions]> {
 function large(versions: Versions): Versions {
   return versions.map((version) => ({ ...version, size: 1000, value: Buffer.alloc(1000) }))
 }
+
+test('a replaced or delivered hint counts as dead with its own size, whatever was stored after it', async () => {
+  const counters = new SpaceCounters()
+  const onReplace = (before: number, after: number) => counters.noteHint(before, after)
+  const { store, hints } = await open(await memoryDatabase(), { onReplace })
+  const hint = (key: ObjectKey, value: Buffer) => {
+    const { versions } = put(store, key, writeOf(value)).result
+    return hints.withHints(['n2'], key, () => void hints.put('n2', key, versions))
+  }
+  const large = keyOf('large')
+  await hint(large, Buffer.alloc(100_000))
+  for (let i = 0; i < 100; i++) await hint(keyOf(`small${i}`), Buffer.alloc(1))
+  await hint(large, Buffer.alloc(1))
+  assert.equal(Math.floor(counters.deadBytes / 1000), 100)
+  await hints.withHints(['n2'], large, () =>
+    hints.deleteIfUnchanged('n2', large, hints.get('n2', large)?.objectHash ?? Buffer.of())
+  )
+  assert.equal(Math.floor(counters.deadBytes / 1000), 200)
+  assert.equal(Math.floor(counters.freedBytes / 1000), 100)
+})
