@@ -43,6 +43,11 @@ export class HintDelivery {
     return { ...this.#totals, overdue }
   }
 
+  /** The size of the target's hints that are on their way. */
+  bytesInFlightTo(target: string): number {
+    return this.#queues.get(target)?.window.bytesInFlight ?? 0
+  }
+
   /** Sets the timer for the next poll. The node calls this once, and then each poll does. */
   schedulePoll(): void {
     const { hints, timers, random, pollMs } = this.#options

@@ -24,7 +24,12 @@ import {
 import { RecentSessions } from './recent-sessions.ts'
 import { RepairRuns, type RunPorts } from './repair-runs.ts'
 import { RoundPlanner, type RoundPlannerOptions } from './round-planner.ts'
-import { type BackgroundSession, type RepairPeer, Scheduler } from './scheduler.ts'
+import {
+  type AwaitedHints,
+  type BackgroundSession,
+  type RepairPeer,
+  Scheduler
+} from './scheduler.ts'
 import { type QueueEntry, startDueSessions } from './session-queue.ts'
 import { SessionTotals } from './session-totals.ts'
 
@@ -59,8 +64,7 @@ interface RepairServiceOptions
   readonly fullDisks: (peer: string) => string | null
   /** Whether the peer is in another region. */
   readonly isFar: (peer: string) => boolean
-  /** See `RepairPeer.hints`. */
-  readonly hintsBetween: (peer: string) => number
+  readonly hintsBetween: (peer: string) => AwaitedHints
   readonly pace: () => Pace
   /** The catch-ups of consistent buckets. Like those of a membership change, they ignore a pause. */
   readonly ballotCatchUps: CatchUpGoals
@@ -244,7 +248,7 @@ export class RepairService {
       incompatibility: this.#options.incompatibility(id),
       priority: this.ledger.priorityAmong(partitions, id),
       isRunning: this.outgoing.isRunningWith(id),
-      hints: hintsBetween(id)
+      ...hintsBetween(id)
     }))
   }
 

@@ -1,3 +1,4 @@
+import { peerBytesPerMsMin } from '../../core/limits.ts'
 import { ascending } from '../../core/order.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import { backoffMs } from '../../core/waiting.ts'
@@ -16,8 +17,18 @@ interface SchedulerOptions {
   readonly start: (session: BackgroundSession) => void
 }
 
+/**
+ * The hints that a session waits for: those that any node keeps for this node or the peer. A node that serves no reads until
+ * it is repaired waits for none.
+ */
+export interface AwaitedHints {
+  readonly hints: number
+  /** The size of the hints that are on their way. */
+  readonly hintBytesInFlight: number
+}
+
 /** The state of a peer at one step of the scheduler. */
-export interface RepairPeer {
+export interface RepairPeer extends AwaitedHints {
   readonly id: string
   /** See `Health.isOperational`. */
   readonly up: boolean
@@ -42,11 +53,6 @@ export interface RepairPeer {
   readonly priority: readonly number[]
   /** Whether a session that this node has initiated with the peer is running. */
   readonly isRunning: boolean
-  /**
-   * The number of hints that a session waits for: those that any node keeps for this node or the peer. A node that serves
-   * no reads until it is repaired waits for none.
-   */
-  readonly hints: number
 }
 
 export interface BackgroundSession {
@@ -84,6 +90,8 @@ interface HintBacklog {
   readonly startedMs: number
   /** When the backlog last shrank. */
   readonly progressMs: number
+  /** The most bytes that were on their way at once since `progressMs`. */
+  readonly bytesInFlight: number
 }
 
 /** What background repair wants to do with one peer. */
@@ -105,7 +113,7 @@ const backoffMsMax = 60_000
  * return one by one, and only then report their hints. An earlier session would ship the hinted rows a second time.
  */
 const farHoldMsMax = 3000
-/** A session stops waiting for hints that make no progress for this long. */
+/** A session stops waiting for hints that make no progress for this long, beyond the time that their bytes may need. */
 const hintStallMsMax = 10_000
 /** A session waits at most this many intervals for hints, even if they make progress. */
 const hintWaitIntervalsMax = 15
@@ -127,7 +135,7 @@ export class Scheduler {
     const peer = this.#exceptWaitingForRoom(given, nowMs)
     const state = this.#observe(peer, nowMs)
     const awaitsHints = peer.up && pauseReason === null && peer.hints > 0
-    state.hintBacklog = awaitsHints ? nextBacklog(state.hintBacklog, peer.hints, nowMs) : null
+    state.hintBacklog = awaitsHints ? nextBacklog(state.hintBacklog, peer, nowMs) : null
     const obstacle = this.#obstacle(peer, state, pauseReason, nowMs)
     if (obstacle !== null) return { entries: [], waitReason: obstacle }
     const entries = this.#planEntries(peer, state, nowMs)
@@ -268,7 +276,9 @@ export class Scheduler {
   #awaitsHints({ hintBacklog }: PeerState, nowMs: number): boolean {
     const { intervalMs } = this.#options
     if (hintBacklog === null) return false
-    const isStalled = nowMs - hintBacklog.progressMs >= Math.min(hintStallMsMax, intervalMs)
+    const transferMs = hintBacklog.bytesInFlight / peerBytesPerMsMin
+    const stallMs = Math.min(hintStallMsMax, intervalMs) + transferMs
+    const isStalled = nowMs - hintBacklog.progressMs >= stallMs
     return !isStalled && nowMs - hintBacklog.startedMs < hintWaitIntervalsMax * intervalMs
   }
 
@@ -341,10 +351,15 @@ export class Scheduler {
   }
 }
 
-/** Returns the backlog after a step that has seen this many hints. */
-function nextBacklog(before: HintBacklog | null, hints: number, nowMs: number): HintBacklog {
-  if (before !== null && hints >= before.fewest) return before
-  return { fewest: hints, startedMs: before?.startedMs ?? nowMs, progressMs: nowMs }
+/** Returns the backlog after a step that has seen these hints. */
+function nextBacklog(
+  before: HintBacklog | null,
+  { hints, hintBytesInFlight: bytesInFlight }: AwaitedHints,
+  nowMs: number
+): HintBacklog {
+  if (before !== null && hints >= before.fewest)
+    return { ...before, bytesInFlight: Math.max(before.bytesInFlight, bytesInFlight) }
+  return { fewest: hints, startedMs: before?.startedMs ?? nowMs, progressMs: nowMs, bytesInFlight }
 }
 
 /** Makes a session due for the reason at `atMs`, unless it is due earlier. */

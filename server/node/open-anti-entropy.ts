@@ -1,4 +1,5 @@
 import { assert } from '../../core/assert.ts'
+import { sumOf } from '../../core/lists.ts'
 import { AntiEntropyReplica } from '../../repair/anti-entropy/anti-entropy-replica.ts'
 import { InitiatorSession } from '../../repair/anti-entropy/initiator.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
@@ -6,6 +7,7 @@ import { Responder } from '../../repair/anti-entropy/responder.ts'
 import type { SessionScope } from '../../repair/anti-entropy/session-ports.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
 import { RepairService, type SessionFactory } from '../../repair/schedule/repair-service.ts'
+import type { AwaitedHints } from '../../repair/schedule/scheduler.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
@@ -105,11 +107,18 @@ function createService(
  * The round would otherwise ship the same rows again. A node that is behind does not wait, because it needs the round to
  * serve reads.
  */
-function hintsBetween({ network, replica, handoff }: AntiEntropyNeeds, peer: string): number {
+function hintsBetween({ network, replica, handoff }: AntiEntropyNeeds, peer: string): AwaitedHints {
   const { selfId, peers } = network
-  if (replica.standings.isBehindAnywhere || peers.isBehind(peer)) return 0
-  const hintsFor = (id: string) => handoff.store.countFor(id) + peers.hintsFor(id)
-  return hintsFor(peer) + (peers.isUp(peer) ? hintsFor(selfId) : 0)
+  if (replica.standings.isBehindAnywhere || peers.isBehind(peer))
+    return { hints: 0, hintBytesInFlight: 0 }
+  const held = (peers.isUp(peer) ? [peer, selfId] : [peer]).flatMap((id) => [
+    { count: handoff.store.countFor(id), bytesInFlight: handoff.delivery.bytesInFlightTo(id) },
+    ...peers.hintsFor(id)
+  ])
+  return {
+    hints: sumOf(held, ({ count }) => count),
+    hintBytesInFlight: sumOf(held, ({ bytesInFlight }) => bytesInFlight)
+  }
 }
 
 /**

@@ -94,7 +94,8 @@ export class PeerService implements PeerHandler {
       hints: hints.targets.map((target) => ({
         target,
         count: hints.countFor(target),
-        places: hints.places.encode(target)
+        places: hints.places.encode(target),
+        bytesInFlight: handoff.delivery.bytesInFlightTo(target)
       })),
       stopping: lifecycle.isStopping
     }

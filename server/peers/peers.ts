@@ -276,10 +276,10 @@ export class Peers {
     return this.#mesh.heartbeats.pauses.wasPaused(this.#nowMs, sinceMs)
   }
 
-  /** The number of hints for the target on the peers that are up. */
-  hintsFor(target: string): number {
+  /** What the peers that are up have reported about their hints for the target. */
+  hintsFor(target: string): Ping['hints'] {
     const all = [...this.#linked.keys()].flatMap((id) => this.#mesh.ifUp(id)?.pong?.hints ?? [])
-    return sumOf(all, (hints) => (hints.target === target ? hints.count : 0))
+    return all.filter((hints) => hints.target === target)
   }
 
   /** The peers that are up and have reported hints for the target in this partition. */

@@ -108,7 +108,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     facts: { lacksProof: () => false, hasNewWatermark: () => false },
     isFar: () => false,
     incompatibility: () => null,
-    hintsBetween: () => 0,
+    hintsBetween: () => ({ hints: 0, hintBytesInFlight: 0 }),
     pace: () => world.pace,
     store: {
       readMeta: (name) => records.get(name) ?? null,

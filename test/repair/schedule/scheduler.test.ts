@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
+import { peerBytesPerMsMin } from '../../../core/limits.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import {
   type BackgroundSession,
@@ -69,6 +70,7 @@ function peer(id: string, facts: Partial<RepairPeer> = {}): RepairPeer {
     priority: [],
     isRunning: false,
     hints: 0,
+    hintBytesInFlight: 0,
     ...facts
   }
 }
@@ -188,6 +190,12 @@ describe('the scheduler', () => {
       scheduler.next(facts(nowMs, [peer('n2', { hints: 1e6 - nowMs / 1000 })])).start === null
     while (isWaiting()) nowMs += 1000
     assert.equal(nowMs, 15 * intervalMs)
+  })
+
+  it('waits for a large hint as long as the slowest link needs for it', () => {
+    const hintBytesInFlight = 20_000 * peerBytesPerMsMin
+    const started = startOf(schedulerOf(), [peer('n2', { hints: 1, hintBytesInFlight })], 0)
+    assert.equal(started?.atMs, 30_000)
   })
 
   it('lets the lower id go first, at every round', () => {

@@ -238,9 +238,12 @@ const heartbeat = {
   behind: bool,
   repairing: bool,
   lacking: fc.array(text, { maxLength: 3 }),
-  hints: fc.array(fc.record({ target: text, count: uint32, places: bytes }, plain), {
-    maxLength: 5
-  }),
+  hints: fc.array(
+    fc.record({ target: text, count: uint32, places: bytes, bytesInFlight: uint32 }, plain),
+    {
+      maxLength: 5
+    }
+  ),
   stopping: bool,
   speed: fc.record(
     {
