@@ -75,7 +75,7 @@ test('collections that are used in turn are not decoded again, even after a repl
 test('the decoded collections stay within their memory, except for the latest', async (t) => {
   const decodes = t.mock.method(Collection, 'decode')
   for (const [bytesMax, kept] of [
-    [mebi, 4],
+    [mebi, 5],
     [0, 1]
   ] as const) {
     collectionCache.bytesMax = bytesMax

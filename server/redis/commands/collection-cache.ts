@@ -6,7 +6,7 @@ import type { Collection } from './collection.ts'
 /** A smaller value is decoded in microseconds, and would only displace the large ones. */
 const valueBytesMin = kibi
 /** A member takes about this much memory beside its text. */
-const memberBytes = 200
+const memberBytes = 150
 /** The text of a member is held as a string, as its JSON, and in the encoded value. */
 const copiesOfText = 3
 
@@ -21,7 +21,7 @@ interface CachedCollection {
  * Keeps recently used collections in their decoded form. It finds them by their encoded bytes, so no entry is ever outdated.
  * Commands change a collection in place, so its user takes it out of the cache, and puts it back afterwards.
  */
-export class CollectionCache {
+class CollectionCache {
   /** The most memory that the collections may take. The latest one always stays, so that a busy key is decoded only once. */
   bytesMax = 0
   /** The least recently used entry is the first. */

@@ -14,9 +14,10 @@ const budgetOf = (memory: number) =>
 
 test('the shares of a budget leave room for the program', () => {
   for (const memory of [gibi, 2 * gibi, 3 * gibi, 64 * gibi]) {
-    // The lazy part of the heap lies within its share.
-    const { totalBytes, lazyHeapBytes, ...shares } = budgetOf(memory)
+    // The lazy part of the heap and the decoded collections lie within the heap's share.
+    const { totalBytes, lazyHeapBytes, collectionCacheBytes, ...shares } = budgetOf(memory)
     assert.ok(lazyHeapBytes <= shares.oldHeapBytes)
+    assert.ok(collectionCacheBytes <= shares.oldHeapBytes / 8)
     const sum = Object.values(shares).reduce((a, b) => a + b)
     assert.equal(totalBytes, memory)
     assert.ok(sum <= memory - 100 * mebi, `${sum} of ${memory}`)
