@@ -22,16 +22,21 @@ async function batch(ops: readonly object[]): Promise<Result[]> {
   return jsonOf<{ results: Result[] }>(await sendJson(url, 'POST', '/kv/batch', { ops })).results
 }
 
-test('the patches of one document share a version', async () => {
-  const ops = Array.from({ length: 300 }, (_, value) => ({
+const additions = (count: number, key: string) =>
+  Array.from({ length: count }, (_, value) => ({
     op: 'patch',
     bucket: 'd',
-    key: `k${value % 3}`,
+    key,
     ops: [{ op: 'add', path: '/s', value }]
   }))
-  const results = await batch(ops)
-  assert.equal(new Set(results.map(({ etag }) => etag)).size, 3)
-  for (const { value = '' } of results) assert.equal(JSON.parse(atob(value)).s.length, 100)
+
+test('many patches of one document share a version, and a few show their own effects', async () => {
+  const results = await batch([...additions(100, 'few'), ...additions(300, 'many')])
+  assert.equal(new Set(results.slice(100).map(({ etag }) => etag)).size, 1)
+  assert.deepEqual(
+    results.map(({ value = '' }) => JSON.parse(atob(value)).s.length),
+    results.map((_, i) => (i < 100 ? i + 1 : 300))
+  )
 })
 
 test('operations on a document have the same effect in one batch as in batches of their own', async () => {
@@ -58,8 +63,10 @@ test('operations on a document have the same effect in one batch as in batches o
     const outline = ({ status, value, expires }: Result, i: number) =>
       drawn[i]?.op === 'patch' ? status : [status, value, Boolean(expires)]
     const apart: Result[] = []
-    for (const operation of on(`apart${++runs}`)) apart.push(...(await batch([operation])))
-    assert.deepEqual((await batch(on(`together${runs}`))).map(outline), apart.map(outline))
+    await batch(additions(101, `apart${++runs}`))
+    for (const operation of on(`apart${runs}`)) apart.push(...(await batch([operation])))
+    const together = await batch([...additions(101, `together${runs}`), ...on(`together${runs}`)])
+    assert.deepEqual(together.slice(101).map(outline), apart.map(outline))
   })
   await fc.assert(property, { numRuns: 60 })
 })

@@ -1,12 +1,16 @@
 /** Finds the operations of a batch that need not wait for each other, although they are on one key. */
 
 import { patchOperationsMax } from '../../../core/limits.ts'
+import { increaseCount } from '../../../core/maps.ts'
 import type { BucketType } from '../../../storage/rows/stored-bucket.ts'
 import { requestsPerTick } from '../../gateway/tick-queue.ts'
 import type { BatchOperation } from '../schemas/batch.ts'
 
 /** Operations that follow each other on one key. Several are either patches or equal increments. */
 export type OperationGroup = readonly [BatchOperation, ...BatchOperation[]]
+
+/** Up to this many patches of one document are written one by one, so that each result shows the effect of its own patch. */
+const separatePatchesMax = 100
 
 interface OpenGroup {
   readonly members: [BatchOperation, ...BatchOperation[]]
@@ -25,10 +29,13 @@ export function groupOperations(
 ): OperationGroup[] {
   const groups: OperationGroup[] = []
   const lastByKey = new Map<string, OpenGroup>()
+  const patches = new Map<string, number>()
+  for (const one of operations) if (one.op === 'patch') increaseCount(patches, idOfKey(one))
   for (const operation of operations) {
     const id = idOfKey(operation)
     const last = lastByKey.get(id)
-    if (last !== undefined && mayJoin(last, operation, typeOf(operation.bucket))) {
+    const staysAlone = operation.op === 'patch' && (patches.get(id) ?? 0) <= separatePatchesMax
+    if (last !== undefined && !staysAlone && mayJoin(last, operation, typeOf(operation.bucket))) {
       last.members.push(operation)
       last.changes += changesOf(operation).length
     } else {
