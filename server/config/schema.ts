@@ -409,7 +409,7 @@ export const configSchema = {
     ),
     rowCacheBytes: optional(
       bytes(0, 2 * gibi),
-      'For fault tests: overrides the share of the row cache. The block cache gets a third as much. 0 turns both caches off.'
+      'For fault tests: overrides the share of the row cache. The block cache gets a third as much, and the cache of large values at most as much. 0 turns all three off.'
     ),
     writeBufferBytes: optional(
       bytes(64 * kibi, gibi),
