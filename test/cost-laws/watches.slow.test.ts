@@ -41,3 +41,28 @@ for (const keys of [300, 1300]) {
     assert.equal(listed, keys)
   })
 }
+
+it('the first scan of a watch reads only the keys that its pages cannot bring', async () => {
+  const settings = ['repair.enabled=false', 'hints.enabled=false', 'readRepair.mode=off']
+  const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
+  assert.ok(await cluster.start())
+  const truth = new Map<string, string>()
+  const put = async (key: string, bytes: number) => {
+    const content = { contentType: 'text/plain', meta: [], value: Buffer.alloc(bytes, key) }
+    truth.set(key, (await cluster.settle(cluster.nodeAt(1).data.put('b', key, content))).etag)
+  }
+  for (let i = 0; i < 300; i++) await put(`small${i}`, 100)
+  await put('large', 5000)
+  cluster.nodes[0]?.crash()
+  await put('missed', 100)
+  assert.ok(await cluster.start())
+
+  const node = cluster.nodeAt(0)
+  const reads = mock.method(node.data, 'getStable')
+  const watcher = new Watcher('b')
+  watcher.connect(node)
+  assert.ok(await cluster.time.runUntil(() => watcher.isSynced, 60_000))
+  assert.deepEqual(watcher.state, truth)
+  const read = new Set(reads.mock.calls.map((call) => String(call.arguments[0].key)))
+  assert.deepEqual(read, new Set(['large', 'missed']))
+})
