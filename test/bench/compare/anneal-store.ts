@@ -1,5 +1,4 @@
 import { prepareBucket } from '../../../cli/bench/fill-bucket.ts'
-import { withAnyPorts } from '../../../server/process/any-port.ts'
 import { fillInBatches } from '../batch-fill.ts'
 import { type Cluster, type Watcher, withCluster } from '../cluster.ts'
 import type { GoGenerator, GoPlan } from './go-generator.ts'
@@ -17,7 +16,7 @@ const counters = { bucket: 'bench-counter', type: 'consistent' } as const
 /** The key that go-generator/main.go increments. */
 const counterKey = 'counter'
 
-/** Where the keys of each workload are: in a bucket, or in the first Redis database. */
+/** The bucket of each workload. */
 const places = {
   put: lww,
   get: lww,
@@ -26,31 +25,21 @@ const places = {
   'compare-and-set': consistent,
   'batch-put': lww,
   'batch-get': lww,
-  'range-10': lww,
-  'range-100': lww,
-  'range-1000': lww,
-  'pipeline-put': 'redis',
-  'pipeline-get': 'redis',
   increment: counters,
   'node-put': lww,
   'node-get': lww
 } as const satisfies Record<ComparedWorkload, unknown>
 
 /** Runs `work` on three nodes of `options.program`, then stops them and removes their data. The Go generator sends all requests to the first node. */
-export async function withAnnealStore<T>(
+export function withAnnealStore<T>(
   name: string,
   options: CompareOptions,
   generator: GoGenerator,
   watcher: Watcher,
   work: (store: Store) => Promise<T>
 ): Promise<T> {
-  const [redisAddress = ''] = await withAnyPorts(['127.0.0.1:0'])
-  const clusterOptions = {
-    ...options,
-    firstNodeEnvironment: { ANNEAL_REDIS__LISTEN: redisAddress }
-  }
-  return withCluster(clusterOptions, watcher, (nodes) =>
-    work(new AnnealStore(name, nodes, redisAddress, options, generator, watcher.signal))
+  return withCluster(options, watcher, (nodes) =>
+    work(new AnnealStore(name, nodes, options, generator, watcher.signal))
   )
 }
 
@@ -58,7 +47,6 @@ class AnnealStore implements Store {
   readonly name: string
   readonly pids: readonly number[]
   readonly #nodes: Cluster
-  readonly #redisAddress: string
   readonly #options: CompareOptions
   readonly #generator: GoGenerator
   readonly #signal: AbortSignal
@@ -66,7 +54,6 @@ class AnnealStore implements Store {
   constructor(
     name: string,
     nodes: Cluster,
-    redisAddress: string,
     options: CompareOptions,
     generator: GoGenerator,
     signal: AbortSignal
@@ -74,7 +61,6 @@ class AnnealStore implements Store {
     this.name = name
     this.pids = nodes.map(({ pid }) => pid)
     this.#nodes = nodes
-    this.#redisAddress = redisAddress
     this.#options = options
     this.#generator = generator
     this.#signal = signal
@@ -89,9 +75,6 @@ class AnnealStore implements Store {
     const used = new Set(options.workloads.map((workload) => places[workload]))
     if (used.has(lww)) await this.#fill(lww.bucket, options.keys)
     if (used.has(consistent)) await this.#fill(consistent.bucket, keysOf('consistent-put', options))
-    if (used.has('redis')) {
-      await this.#generator.run({ ...this.#planOf('pipeline-put', 0), operation: 'preload' })
-    }
   }
 
   readonly run: Store['run'] = async ({ workload, turn, durationMs }) => {
@@ -115,11 +98,8 @@ class AnnealStore implements Store {
     const { valueBytes } = options
     const keys = keysOf(workload, options)
     const plan = { operation: workload, keys, valueBytes, seed, ...loadShapeOf(workload, options) }
-    const place = places[workload]
-    if (place === 'redis')
-      return { ...plan, store: 'anneal-redis', addresses: [this.#redisAddress] }
     const addresses = this.#nodes.map((node) => node.options.flags.http)
-    return { ...plan, store: 'anneal', addresses, bucket: place.bucket }
+    return { ...plan, store: 'anneal', addresses, bucket: places[workload].bucket }
   }
 
   #fill(bucket: string, keys: number): Promise<void> {

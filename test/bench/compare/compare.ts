@@ -1,20 +1,20 @@
 import { resolve } from 'node:path'
 import { sum } from '../../../core/lists.ts'
 import type { Watcher } from '../cluster.ts'
-import { spread } from '../figures.ts'
-import { addErrors, type RunReport, summarizeRuns } from '../measure-run.ts'
-import { readPeakBytes, waitUntilIdle } from '../process-cpu.ts'
+import { addErrors, type RunReport } from '../measure-run.ts'
+import { waitUntilIdle } from '../process-cpu.ts'
 import { withAnnealStore } from './anneal-store.ts'
 import { withCassandraStore } from './cassandra-store.ts'
 import { type GoGenerator, withGenerator } from './go-generator.ts'
 import { withOtherStores } from './other-stores.ts'
 import { type ComparedWorkload, type CompareOptions, keysOf, type Store } from './store.ts'
+import { runInTurns } from './turns.ts'
 
 export type CompareReport = Awaited<ReturnType<typeof runCompareBenchmark>>
 export type Comparison = Awaited<ReturnType<typeof takeTurns>>
 
-/** The longest waits for the background work of a store. */
-const settling = { afterTurnMs: 2000, afterPreloadMs: 20_000 }
+/** The longest wait for the background work of a store after its preload. */
+const settlingMs = 20_000
 
 /**
  * Measures Anneal, etcd, Valkey and Cassandra. All run at once and get the load in turns, so that a change in the speed of the
@@ -60,8 +60,7 @@ async function compareStores(
     watcher.progress(`writing ${options.keys} keys to ${store.name}`)
     await store.preload()
   }
-  for (const store of stores)
-    await waitUntilIdle(store.pids, settling.afterPreloadMs, watcher.signal)
+  for (const store of stores) await waitUntilIdle(store.pids, settlingMs, watcher.signal)
   const reports: Comparison[] = []
   for (const workload of options.workloads) {
     const able = stores.filter((store) => store.workloads?.includes(workload) ?? true)
@@ -70,35 +69,27 @@ async function compareStores(
   return reports
 }
 
-/** Warms up each store and runs the turns of one workload. The ratios compare the first store with each store. */
+/** Runs the turns of one workload, and checks the counters after the increments. */
 export async function takeTurns(
   workload: ComparedWorkload,
   stores: readonly Store[],
   options: CompareOptions,
-  { progress, signal }: Watcher
+  watcher: Watcher
 ) {
   const keys = keysOf(workload, options)
-  const sides = stores.map((store) => ({ store, runs: [] as RunReport[] }))
-  for (let turn = 0; turn <= options.turns; turn++) {
-    progress(`${workload}: ${turn === 0 ? 'warming up' : `turn ${turn} of ${options.turns}`}`)
-    const durationMs = 1000 * (turn === 0 ? options.warmupSeconds : options.seconds)
-    const first = turn % sides.length
-    for (const { store, runs } of [...sides.slice(first), ...sides.slice(0, first)]) {
-      runs.push(await store.run({ workload, keys, turn, durationMs }))
-      await waitUntilIdle(store.pids, settling.afterTurnMs, signal)
+  const runs = new Map(stores.map((store) => [store, [] as RunReport[]]))
+  const results = await runInTurns(
+    workload,
+    stores,
+    options,
+    watcher,
+    async (store, turn, durationMs) => {
+      const run = await store.run({ workload, keys, turn, durationMs })
+      runs.get(store)?.push(run)
+      return run
     }
-  }
-  if (workload === 'increment') for (const { store, runs } of sides) await checkCounter(store, runs)
-  const peaks = await Promise.all(stores.map(({ pids }) => readPeakBytes(pids)))
-  const results = sides.map(({ store, runs }, index) => {
-    const ratios = runs.map(({ opsPerSecond }, turn) =>
-      opsPerSecond === 0 ? null : (sides[0]?.runs[turn]?.opsPerSecond ?? 0) / opsPerSecond
-    )
-    // The warm-up counts only with its errors.
-    const summary = { ...summarizeRuns(runs.slice(1)), errors: addErrors(runs) }
-    const peakBytes = peaks[index] ?? null
-    return { store: store.name, ratio: spread(ratios.slice(1)), peakBytes, ...summary }
-  })
+  )
+  if (workload === 'increment') for (const [store, own] of runs) await checkCounter(store, own)
   return { workload, keys, stores: results }
 }
 

@@ -10,14 +10,14 @@ import { messageOf } from '../../../core/errors.ts'
 import type { Watcher } from '../cluster.ts'
 import { measureRun, type RunReport } from '../measure-run.ts'
 import { measureNodeClient } from './node-clients.ts'
-import type { ComparedWorkload } from './store.ts'
 
 /** The type `plan` of go-generator/main.go. */
 export interface GoPlan {
   readonly store: 'anneal' | 'anneal-redis' | 'cassandra' | 'etcd' | 'valkey'
   readonly addresses: readonly string[]
   readonly bucket?: string
-  readonly operation: ComparedWorkload | 'ready' | 'preload' | 'counter'
+  /** A workload, or `ready`, `preload` or `counter`. */
+  readonly operation: string
   readonly keys: number
   readonly keysPerBatch: number
   readonly valueBytes: number
@@ -119,14 +119,23 @@ export class GoGenerator {
   /** Runs a workload, and measures the CPU time of the servers with these pids. Each key of a batch counts as an operation. */
   measure(plan: GoPlan, pids: readonly number[]): Promise<RunReport> {
     if (plan.operation.startsWith('node-')) return measureNodeClient(plan, pids, this.#signal)
-    return measureRun(pids, async () => {
-      const { latencies, elapsedMs, errors, cpuMicros, setupWrites } = await this.run(plan)
-      const histogram = buildHistogram()
-      for (const [micros, count] of Object.entries(latencies)) {
-        histogram.recordValueWithCount(Number(micros), count * plan.keysPerBatch)
-      }
-      const result = loadResultOf(histogram, elapsedMs / 1000, errors)
-      return { ...result, generatorCpuMicros: cpuMicros, setupWrites }
-    })
+    return measureProgram(plan, pids, () => this.run(plan))
   }
+}
+
+/** Measures a generator that runs in another process, and prints its result as the one in Go does. */
+export function measureProgram(
+  plan: GoPlan,
+  pids: readonly number[],
+  run: () => Promise<GoResult>
+): Promise<RunReport> {
+  return measureRun(pids, async () => {
+    const { latencies, elapsedMs, errors, cpuMicros, setupWrites } = await run()
+    const histogram = buildHistogram()
+    for (const [micros, count] of Object.entries(latencies)) {
+      histogram.recordValueWithCount(Number(micros), count * plan.keysPerBatch)
+    }
+    const result = loadResultOf(histogram, elapsedMs / 1000, errors)
+    return { ...result, generatorCpuMicros: cpuMicros, setupWrites }
+  })
 }

@@ -2,12 +2,10 @@
 import { randomBytes, randomInt } from 'node:crypto'
 import { Client, types } from 'cassandra-driver'
 import { Etcd3 } from 'etcd3'
-import { build as buildHistogram } from 'hdr-histogram-js'
 import { keyName } from '../../../cli/bench/keys.ts'
-import { type ErrorCounts, loadResultOf } from '../../../cli/bench/run-load.ts'
 import { AnnealClient } from '../../../client/index.ts'
-import { messageOf } from '../../../core/errors.ts'
-import { measureRun, type RunReport } from '../measure-run.ts'
+import type { RunReport } from '../measure-run.ts'
+import { expectAnswer, measureClosedLoop } from './closed-loop.ts'
 
 interface NodePlan {
   readonly store: string
@@ -15,6 +13,7 @@ interface NodePlan {
   readonly bucket?: string
   readonly operation: string
   readonly keys: number
+  readonly keysPerBatch: number
   readonly valueBytes: number
   readonly inFlight: number
   readonly durationMs?: number
@@ -33,33 +32,15 @@ export async function measureNodeClient(
   signal: AbortSignal
 ): Promise<RunReport> {
   const client = await connect(plan)
-  const latencies = buildHistogram()
-  const errors: ErrorCounts = {}
   const put = (key: string) => client.put(key, randomBytes(plan.valueBytes))
   const get = async (key: string) => {
-    if ((await client.get(key))?.length !== plan.valueBytes) throw new Error('wrong_answer')
+    expectAnswer((await client.get(key))?.length === plan.valueBytes)
   }
   const operate = plan.operation === 'node-put' ? put : get
-  const drive = async (endMs: number): Promise<void> => {
-    for (let sentMs = performance.now(); sentMs < endMs; sentMs = performance.now()) {
-      signal.throwIfAborted()
-      try {
-        await operate(keyName(randomInt(plan.keys)))
-        latencies.recordValue(Math.round((performance.now() - sentMs) * 1000))
-      } catch (error) {
-        errors[messageOf(error)] = (errors[messageOf(error)] ?? 0) + 1
-      }
-    }
-  }
   try {
     // The first request connects and prepares its statement.
     await operate(keyName(0))
-    return await measureRun(pids, async () => {
-      const startMs = performance.now()
-      const endMs = startMs + (plan.durationMs ?? 0)
-      await Promise.all(Array.from({ length: plan.inFlight }, () => drive(endMs)))
-      return loadResultOf(latencies, (performance.now() - startMs) / 1000, errors)
-    })
+    return await measureClosedLoop(plan, pids, signal, () => operate(keyName(randomInt(plan.keys))))
   } finally {
     await client.close()
   }

@@ -45,8 +45,8 @@ const etcd: Kind = {
 const valkey: Kind = {
   id: 'valkey',
   name: 'Valkey',
-  // The clients for Node.js share one connection among all requests, which WAITAOF would block. Valkey has no order of keys.
-  workloads: comparedWorkloads.filter((workload) => !/^(node|range)-/.test(workload)),
+  // The clients for Node.js share one connection among all requests, which WAITAOF would block.
+  workloads: comparedWorkloads.filter((workload) => !workload.startsWith('node-')),
   argumentsOf(own, [primary = own], folder) {
     const [bind = '', port = ''] = own.client.split(':')
     const settings = {

@@ -9,11 +9,6 @@ export const comparedWorkloads = [
   'compare-and-set',
   'batch-put',
   'batch-get',
-  'range-10',
-  'range-100',
-  'range-1000',
-  'pipeline-put',
-  'pipeline-get',
   'increment',
   'node-put',
   'node-get'
@@ -61,27 +56,26 @@ export interface Store {
   readCounter(): Promise<number>
 }
 
-/** Anneal needs further buckets for consistent keys and for Redis. These have few keys, so that large data is loaded only once. */
+/** Anneal needs a further bucket for consistent keys. It has few keys, so that large data is loaded only once. */
 const consistentKeysMax = 10_000
 
 /** Returns the number of keys that a workload uses. */
 export function keysOf(workload: ComparedWorkload, { keys }: CompareOptions): number {
   if (workload === 'increment') return 1
-  const isConsistent = /^(consistent|pipeline)-/.test(workload)
+  const isConsistent = workload.startsWith('consistent-')
   return isConsistent ? Math.min(keys, consistentKeysMax) : keys
 }
 
-/** The keys of one request of the workloads with batches and pipelines. */
+/** The keys of one request of the workloads with batches. */
 export const batchKeys = 32
-/** Those workloads and the ranges have this many times fewer requests in flight than the others. */
+/** Those workloads have this many times fewer requests in flight than the others. */
 const connectionsPerBatch = 8
 
 /** Returns how many requests a workload has in flight, and how many keys each of them has. */
 export function loadShapeOf(
   workload: ComparedWorkload,
-  { connections, keys }: CompareOptions
+  { connections }: CompareOptions
 ): { readonly inFlight: number; readonly keysPerBatch: number } {
-  if (!/^(batch|pipeline|range)-/.test(workload)) return { inFlight: connections, keysPerBatch: 1 }
-  const keysPerBatch = Math.min(keys, Number(/\d+/.exec(workload) ?? batchKeys))
-  return { inFlight: Math.ceil(connections / connectionsPerBatch), keysPerBatch }
+  if (!workload.startsWith('batch-')) return { inFlight: connections, keysPerBatch: 1 }
+  return { inFlight: Math.ceil(connections / connectionsPerBatch), keysPerBatch: batchKeys }
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"strconv"
 	"time"
 )
@@ -21,8 +22,8 @@ type annealClient struct {
 	host, bucket string
 	// The body of the latest response. The next request overwrites it.
 	body []byte
-	// The ETag of the latest response.
-	etag []byte
+	// The ETag and the causal context of the latest response.
+	etag, context []byte
 }
 
 // dialAnneal connects to the first node.
@@ -74,21 +75,77 @@ func (c *annealClient) getAll(keys []string) ([][]byte, error) {
 	return c.batch("get", keys, nil)
 }
 
-// list asks for further pages if one is short.
+func (c *annealClient) update(key string, value []byte) error {
+	if found, err := c.get(key); err != nil || len(found) != len(value) {
+		return expect(false, err)
+	}
+	return c.exchange("PUT", c.pathOf(key), value, "Causal-Context: "+string(c.context))
+}
+
+func (c *annealClient) remove(key string) error {
+	return c.exchange("DELETE", c.pathOf(key), nil)
+}
+
+func (c *annealClient) patch(key string) error {
+	return c.exchange("PATCH", c.pathOf(key), []byte(`{"ops":[{"op":"increment","path":"/count"}]}`))
+}
+
+func (c *annealClient) putAtomically(keys []string, value []byte) error {
+	var ops []map[string]any
+	for _, key := range keys {
+		ops = append(ops, map[string]any{"op": "put", "key": key, "value": value})
+	}
+	request, err := json.Marshal(map[string]any{"ops": ops})
+	check(err)
+	return c.exchange("POST", "/atomic/"+c.bucket, request)
+}
+
+// sync counts the events of a watch until it has synced. The stream needs a connection of its own.
+func (c *annealClient) sync(int) (puts int, err error) {
+	response, err := (&http.Client{Timeout: 12 * timeout}).Get("http://" + c.host + "/watch/" + c.bucket + "?values=true")
+	if err != nil {
+		return 0, err
+	}
+	defer response.Body.Close()
+	lines := bufio.NewScanner(response.Body)
+	lines.Buffer(nil, 1<<26)
+	for lines.Scan() {
+		switch string(lines.Bytes()) {
+		case "event: put":
+			puts++
+		case "event: synced":
+			return puts, nil
+		}
+	}
+	return 0, expect(false, errorOfStatus(response.StatusCode))
+}
+
 func (c *annealClient) list(start string, count int) ([][]byte, error) {
-	var values [][]byte
-	for cursor := ""; len(values) < count; {
-		path := fmt.Sprintf("/kv/%s?values=true&start=%s&limit=%d&cursor=%s", c.bucket, start, count-len(values), cursor)
+	_, values, err := c.pages("values=true&start="+start, count)
+	return values, err
+}
+
+func (c *annealClient) listKeys(start string, count int) (int, error) {
+	keys, _, err := c.pages("start="+start, count)
+	return keys, err
+}
+
+// pages asks for further pages if one is short.
+func (c *annealClient) pages(query string, count int) (keys int, values [][]byte, err error) {
+	for cursor := ""; keys < count; {
+		path := fmt.Sprintf("/kv/%s?%s&limit=%d&cursor=%s", c.bucket, query, count-keys, cursor)
 		if err := c.exchange("GET", path, nil); err != nil {
-			return nil, err
+			return 0, nil, err
 		}
 		var page struct {
 			Cursor string
+			Keys   []string
 			Items  []struct{ Value []byte }
 		}
 		if json.Unmarshal(c.body, &page) != nil {
-			return nil, errWrongAnswer
+			return 0, nil, errWrongAnswer
 		}
+		keys += len(page.Keys)
 		for _, item := range page.Items {
 			values = append(values, item.Value)
 		}
@@ -96,7 +153,7 @@ func (c *annealClient) list(start string, count int) ([][]byte, error) {
 			break
 		}
 	}
-	return values, nil
+	return keys, values, nil
 }
 
 // batch runs one operation on each key, and returns the values in the results.
@@ -164,6 +221,9 @@ func (c *annealClient) exchange(method, path string, body []byte, headers ...str
 		}
 		if bytes.EqualFold(name, []byte("etag")) {
 			c.etag = append(c.etag[:0], value...)
+		}
+		if bytes.EqualFold(name, []byte("causal-context")) {
+			c.context = append(c.context[:0], value...)
 		}
 		isChunked = isChunked || bytes.EqualFold(name, []byte("transfer-encoding"))
 	}

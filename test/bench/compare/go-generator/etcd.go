@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 
 	etcd "go.etcd.io/etcd/client/v3"
@@ -96,13 +97,46 @@ func (c *etcdClient) getAll(keys []string) ([][]byte, error) {
 	return values, nil
 }
 
-// list names the end of its range, because etcd otherwise counts all keys up to the end of the store.
+func (c *etcdClient) update(key string, value []byte) error {
+	if found, err := c.get(key); err != nil || len(found) != len(value) {
+		return expect(false, err)
+	}
+	return c.put(key, value)
+}
+
+func (c *etcdClient) remove(key string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	answer, err := c.kv.Delete(ctx, key)
+	return expect(err == nil && answer.Deleted == 1, err)
+}
+
+func (c *etcdClient) putAtomically(keys []string, value []byte) error {
+	return c.putAll(keys, slices.Repeat([][]byte{value}, len(keys)))
+}
+
+// sync is a range, because a watch of etcd brings only the changes.
+func (c *etcdClient) sync(count int) (int, error) {
+	values, err := c.list(keyName(0), count)
+	return len(values), err
+}
+
 func (c *etcdClient) list(start string, count int) ([][]byte, error) {
+	return c.readRange(start, count)
+}
+
+func (c *etcdClient) listKeys(start string, count int) (int, error) {
+	found, err := c.readRange(start, count, etcd.WithKeysOnly())
+	return len(found), err
+}
+
+// readRange names the end of its range, because etcd otherwise counts all keys up to the end of the store.
+func (c *etcdClient) readRange(start string, count int, options ...etcd.OpOption) ([][]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	first, err := strconv.Atoi(start[len("key-"):])
 	check(err)
-	answer, err := c.kv.Get(ctx, start, etcd.WithRange(keyName(first+count)))
+	answer, err := c.kv.Get(ctx, start, append(options, etcd.WithRange(keyName(first+count)))...)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -78,10 +77,18 @@ type client interface {
 	increment() (int64, error)
 }
 
-// A lister is a client of a store whose keys have an order.
-type lister interface {
+// An orderedClient is a client of Anneal over HTTP or of etcd.
+type orderedClient interface {
 	// list returns the values of count keys, from the key start on.
 	list(start string, count int) ([][]byte, error)
+	// listKeys returns how many of count keys it has found, without their values.
+	listKeys(start string, count int) (int, error)
+	// update reads a key, and replaces the value that it has read.
+	update(key string, value []byte) error
+	remove(key string) error
+	putAtomically(keys []string, value []byte) error
+	// sync loads all keys with their values, as a watcher does at its start, and returns their number.
+	sync(count int) (int, error)
 }
 
 var dialers = map[string]func(plan) func() client{
@@ -193,7 +200,47 @@ func measure(p plan, connect func() client) result {
 func workload(p plan, c client, index int) func() error {
 	random := newRandom(p.Seed, index)
 	numbers, value := rand.New(random), make([]byte, p.ValueBytes)
+	// No other client chooses the keys of ownKey, so their writes cause neither siblings nor conflicts.
+	ownKey := func() string { return keyName(index + p.InFlight*numbers.IntN(p.Keys/p.InFlight)) }
+	rangeStart := func() string { return keyName(numbers.IntN(p.Keys - p.KeysPerBatch + 1)) }
 	switch p.Operation {
+	case "update":
+		return func() error {
+			random.Read(value)
+			return c.(orderedClient).update(ownKey(), value)
+		}
+	case "put-delete":
+		return func() error {
+			random.Read(value)
+			key := "gone-" + ownKey()
+			if err := c.put(key, value); err != nil {
+				return err
+			}
+			return c.(orderedClient).remove(key)
+		}
+	case "atomic":
+		return func() error {
+			random.Read(value)
+			key := ownKey()
+			return c.(orderedClient).putAtomically([]string{"a-" + key, "b-" + key}, value)
+		}
+	case "list", "watch":
+		return func() (err error) {
+			var found int
+			if p.Operation == "list" {
+				found, err = c.(orderedClient).listKeys(rangeStart(), p.KeysPerBatch)
+			} else {
+				found, err = c.(orderedClient).sync(p.KeysPerBatch)
+			}
+			return expect(found == p.KeysPerBatch, err)
+		}
+	case "patch":
+		return func() error { return c.(*annealClient).patch(ownKey()) }
+	case "document-get":
+		return func() error {
+			found, err := c.get(ownKey())
+			return expect(len(found) > 0, err)
+		}
 	case "get", "consistent-get":
 		return func() error {
 			found, err := c.get(keyName(numbers.IntN(p.Keys)))
@@ -210,11 +257,11 @@ func workload(p plan, c client, index int) func() error {
 			}
 			return c.putAll(distinctKeys(p, numbers), values)
 		}
-	case "batch-get", "pipeline-get", "range-10", "range-100", "range-1000":
+	case "batch-get", "pipeline-get", "range":
 		read := func() ([][]byte, error) { return c.getAll(distinctKeys(p, numbers)) }
-		if strings.HasPrefix(p.Operation, "range") {
+		if p.Operation == "range" {
 			read = func() ([][]byte, error) {
-				return c.(lister).list(keyName(numbers.IntN(p.Keys-p.KeysPerBatch+1)), p.KeysPerBatch)
+				return c.(orderedClient).list(rangeStart(), p.KeysPerBatch)
 			}
 		}
 		return func() error {

@@ -1,0 +1,43 @@
+import type { Watcher } from '../cluster.ts'
+import { spread } from '../figures.ts'
+import { addErrors, type RunReport, summarizeRuns } from '../measure-run.ts'
+import { readPeakBytes, waitUntilIdle } from '../process-cpu.ts'
+
+export interface TurnOptions {
+  readonly turns: number
+  readonly seconds: number
+  readonly warmupSeconds: number
+}
+
+/** The longest wait for the background work of a store after its turn. */
+const settlingMs = 2000
+
+/** Warms up each store in turn 0, and runs the other turns in a rotating order. The ratios compare the first store with each store. */
+export async function runInTurns<Side extends { name: string; pids: readonly number[] }>(
+  label: string,
+  stores: readonly Side[],
+  options: TurnOptions,
+  { progress, signal }: Watcher,
+  run: (store: Side, turn: number, durationMs: number) => Promise<RunReport>
+) {
+  const sides = stores.map((store) => ({ store, runs: [] as RunReport[] }))
+  for (let turn = 0; turn <= options.turns; turn++) {
+    progress(`${label}: ${turn === 0 ? 'warming up' : `turn ${turn} of ${options.turns}`}`)
+    const durationMs = 1000 * (turn === 0 ? options.warmupSeconds : options.seconds)
+    const first = turn % sides.length
+    for (const { store, runs } of [...sides.slice(first), ...sides.slice(0, first)]) {
+      runs.push(await run(store, turn, durationMs))
+      if (durationMs > 0) await waitUntilIdle(store.pids, settlingMs, signal)
+    }
+  }
+  const peaks = await Promise.all(stores.map(({ pids }) => readPeakBytes(pids)))
+  return sides.map(({ store, runs }, index) => {
+    const ratios = runs.map(({ opsPerSecond }, turn) =>
+      opsPerSecond === 0 ? null : (sides[0]?.runs[turn]?.opsPerSecond ?? 0) / opsPerSecond
+    )
+    // The warm-up counts only with its errors.
+    const summary = { ...summarizeRuns(runs.slice(1)), errors: addErrors(runs) }
+    const peakBytes = peaks[index] ?? null
+    return { store: store.name, ratio: spread(ratios.slice(1)), peakBytes, ...summary }
+  })
+}
