@@ -13,8 +13,10 @@ import { registerRegionsBench } from './regions/command.ts'
 import { registerRepairBench } from './repair/command.ts'
 import { registerScaleBench } from './scale.ts'
 import { registerTailBench } from './tail/command.ts'
+import { registerWideBench } from './wide/command.ts'
 
 const bench = new Command('npm run bench --')
+registerWideBench(bench)
 registerCompareBench(bench)
 registerIllnessBench(bench)
 registerOverloadBench(bench)

@@ -1,0 +1,29 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { skip } from '../../client/run-python.ts'
+import { program } from '../../processes/harness/program.ts'
+import { runBench } from '../run-bench.ts'
+import type { WideReport } from './wide.ts'
+
+test('bench wide completes work through each interface, in Anneal and in a baseline', {
+  skip
+}, async () => {
+  const rows = ['http-update', 'ts-watch', 'python-range', 'redis-transaction', 'cli-export']
+  const flags = `--rows ${rows} --sizes 300 --no-etcd --keys 100 --connections 4 --turns 1 --seconds 0.2 --warmup-seconds 0 --json`
+  const { code, stdout, stderr } = await runBench(
+    'wide',
+    ...flags.split(' '),
+    '--baseline',
+    program
+  )
+  assert.equal(code, 0, stderr)
+  const { reports }: WideReport = JSON.parse(stdout)
+  const working = reports.map(({ row, stores }) => {
+    const names = stores.filter(({ runs }) => runs.every(({ operations }) => operations > 0))
+    return `${row} ${names.map(({ store }) => store)}`
+  })
+  assert.deepEqual(
+    working,
+    rows.map((row) => `${row} Anneal,baseline`)
+  )
+})
