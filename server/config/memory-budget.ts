@@ -66,7 +66,7 @@ export function memoryBudget(storage: Config['storage']): MemoryBudget {
     totalBytes,
     youngHeapBytes: youngHeapBytesMin + extraYoungBytes,
     oldHeapBytes,
-    lazyHeapBytes: isRoomy ? Math.min(totalBytes / 4, 192 * mebi) : 0,
+    lazyHeapBytes: isRoomy ? Math.min(totalBytes / 4, oldHeapBytes, 512 * mebi) : 0,
     requestBytes: share(15, gibi),
     stagedBytes: share(4, 32 * mebi),
     writeBufferBytes: storage.writeBufferBytes ?? share(26, writeBufferBytesMax),
