@@ -16,6 +16,7 @@ import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import { decodeDots, encodeDots } from '../../storage/versions/dots-codec.ts'
 import {
   decodeForeignObject,
+  decodeSentObject,
   encodeObject,
   valueBytesOf
 } from '../../storage/versions/object-codec.ts'
@@ -110,13 +111,13 @@ export class ReplicaService {
 
   /** Merges a coordinator's object, or a hint, into the row. Resolves once it is durable. */
   replicate(
-    { bucket, key: name, object, isHint }: ReplicateRequest,
+    { bucket, key: name, object, isHint, checksum }: ReplicateRequest,
     sender: string
   ): Promise<Acknowledged> {
     const { local, store, cluster } = this.#parts
     if (isHint) this.#admitHint(object.length)
     const key = keyOf(bucket, name)
-    const versions = decodeForeignObject(object)
+    const versions = decodeSentObject(object, checksum)
     return store.withRows(key, needsToReceive(versions), () => {
       this.#checkWritable(() => {
         const kind = local.kindOfIngest(key, object)

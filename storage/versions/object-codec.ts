@@ -1,6 +1,6 @@
-import { ByteReader, ByteWriter, equalBytes } from '../../core/bytes.ts'
+import { asBuffer, ByteReader, ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
-import { digestBytes } from '../../core/hash.ts'
+import { checksum64, digestBytes } from '../../core/hash.ts'
 import {
   contentTypeBytesMax,
   inlineValueBytesMax,
@@ -207,6 +207,19 @@ export function decodeForeignObject(bytes: Uint8Array | ByteReader): Versions {
     )
   }
   return versions
+}
+
+/** Returns the checksum with which a large object travels. It costs a tenth of the content hashes that it saves the receiver. */
+export function checksumOfLarge(object: Uint8Array): bigint | undefined {
+  if (object.length <= inlineValueBytesMax) return undefined
+  return asBuffer(checksum64(object)).readBigUInt64LE()
+}
+
+/** Like `decodeForeignObject`, for an object that may have come with its `checksumOfLarge`. Errors: DecodeError. */
+export function decodeSentObject(object: Uint8Array, checksum: bigint | undefined): Versions {
+  if (checksum === undefined) return decodeForeignObject(object)
+  checkInput(checksum === checksumOfLarge(object), 'an object does not match its checksum')
+  return decodeWholeObject(object)
 }
 
 /** Throws DecodeError if a forwarded write would produce a version that cannot be decoded. It encodes and decodes the content to find out. */

@@ -59,3 +59,20 @@ for (const bytes of [8000, 100_000, 1_000_000]) {
     }
   })
 }
+
+test('a replica refuses a large object that differs from its checksum', async (t) => {
+  const { cluster, node } = await start(t, 0)
+  const request = t.mock.method(node.peers, 'request')
+  await cluster.settle(node.data.put('b', 'k', contentOf(8000, 'a')))
+  const [id, , sent] =
+    request.mock.calls.find((call) => call.arguments[2].kind === 'replicate')?.arguments ?? []
+  assert.ok(id !== undefined && sent?.kind === 'replicate' && sent.checksum !== undefined)
+  const flipped = Buffer.from(sent.object).fill('b', 4000, 4001)
+  const kindOf = async (change: object) =>
+    (await cluster.settle(node.peers.ask(id, 'small', { ...sent, ...change }, 1000))).kind
+  assert.equal(await kindOf({}), 'acknowledged')
+  assert.equal(await kindOf({ object: flipped }), 'failure')
+  // A node of 0.8.0 sends no checksum.
+  assert.equal(await kindOf({ checksum: undefined }), 'acknowledged')
+  assert.equal(await kindOf({ object: flipped, checksum: undefined }), 'failure')
+})

@@ -8,6 +8,7 @@ import { isMetBy, type Quorum } from '../../../ring/quorum.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { bucketDropped, bucketNameOf } from '../../../storage/rows/stored-bucket.ts'
+import { checksumOfLarge } from '../../../storage/versions/object-codec.ts'
 import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
 import { decodeDetails } from '../../peers/failure-details.ts'
 import type { Receiver } from '../../peers/requests.ts'
@@ -184,8 +185,9 @@ export class WriteReplication {
     const needsOtherRegions = this.#alarm !== null && !isMetBy(attempt.route.quorum, isNear)
     this.#openWaits += receivers.length
     const sentMs = clock.monotonic()
+    const checksum = checksumOfLarge(object)
     relays.send(receivers, {
-      write: { kind: 'replicate', bucket, key, object, isHint: false, sender: '' },
+      write: { kind: 'replicate', bucket, key, object, checksum, isHint: false, sender: '' },
       cause: 'write',
       channel: object.length > smallMessageBytesMax ? 'bulk' : 'small',
       timeoutMs: this.#deadline.leftMs,
