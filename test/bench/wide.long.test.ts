@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { skip } from '../../client/run-python.ts'
-import { program } from '../../processes/harness/program.ts'
-import { runBench } from '../run-bench.ts'
-import type { WideReport } from './wide.ts'
+import { skip } from '../client/run-python.ts'
+import { program } from '../processes/harness/program.ts'
+import { runBench } from './run-bench.ts'
+import type { WideReport } from './wide/wide.ts'
 
 test('bench wide completes work through each interface, in Anneal and in a baseline', {
   skip
