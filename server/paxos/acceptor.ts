@@ -9,7 +9,7 @@ import { keyOf } from '../../storage/rows/object-key.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import { checkedBallot, isWrittenBack } from '../../storage/versions/acceptance.ts'
-import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
+import { decodeSentObject } from '../../storage/versions/object-codec.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { Body } from '../peers/requests.ts'
@@ -100,14 +100,14 @@ export class Acceptor {
 
   /** Stores a version, unless its ballot is below the promise. A replica that does not vote stores it too, as it would from repair. */
   async accept(
-    { bucket, key: name, object, starts, wasLocked }: Body<'accept'>,
+    { bucket, key: name, object, checksum, starts, wasLocked }: Body<'accept'>,
     sender: string
   ): Promise<Body<'vote'>> {
     const { store, local, ballots, writesRefused } = this.#parts
     const key = keyOf(bucket, name)
     const partition = this.#partitionOf(key)
     const origin = this.#originOf(partition, starts, sender)
-    const versions = decodeForeignObject(object)
+    const versions = decodeSentObject(object, checksum)
     const [{ acceptance, tombstone } = {}] = versions
     checkInput(acceptance !== undefined, 'a proposed version has no ballot')
     // A read may need the write-back, so a nearly full disk uses its reserve for it.

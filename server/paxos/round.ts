@@ -15,6 +15,7 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { isLater } from '../../storage/versions/merge.ts'
 import {
+  checksumOfLarge,
   decodeForeignObject,
   encodeObject,
   isLargeValue
@@ -192,6 +193,7 @@ async function accept(
   const dot = store.dotGenerator.generateLoneDot()
   const version = versionOf(applied.state, dot, term.ballot, applied.receipts)
   const object = encodeObject([version], 'whole')
+  const checksum = checksumOfLarge(object)
   const objectBytes = isLargeValue(version) ? null : object
   const next = { versions: [version], localActor: null, objectBytes }
   store.mutate(round.key, () => ({ next, result: null }))
@@ -204,7 +206,7 @@ async function accept(
   let votes: VoteTally | null = null
   try {
     votes = await askReplicas(round, {
-      body: (starts) => ({ kind: 'accept', bucket, key, starts, object, wasLocked }),
+      body: (starts) => ({ kind: 'accept', bucket, key, starts, object, checksum, wasLocked }),
       ownVote: synced,
       isWanted: term.hasVote
     })
