@@ -12,6 +12,8 @@ const siblingsAdvice =
 
 /** A multiple of 3, so that only the last part of a value has padding. */
 const base64PartBytes = 3 * 32 * 1024
+/** Joining the base64 of a larger value to its attributes would copy it twice more. */
+const joinedBytesMax = 2048
 const comma = Buffer.from(',')
 
 export function valueBytes({ value }: Version): Buffer {
@@ -35,7 +37,7 @@ export function valueAsJson(version: Version, fields: object = {}): Buffer[] {
     revision: version.acceptance?.revision.toString()
   }
   const head = `${JSON.stringify(attributes).slice(0, -1)},"value":"`
-  if (value.length <= base64PartBytes) return [Buffer.from(`${head}${value.toString('base64')}"}`)]
+  if (value.length <= joinedBytesMax) return [Buffer.from(`${head}${value.toString('base64')}"}`)]
   const parts: Buffer[] = [Buffer.from(head)]
   for (let at = 0; at < value.length; at += base64PartBytes) {
     parts.push(latin1Bytes(value.toString('base64', at, at + base64PartBytes)))
