@@ -58,8 +58,10 @@ const pendingBytesMax = mebi
 const pendingKeyBytes = 64
 /** A *wave* is a group of keys that are read at once. Waves double in size up to this many keys. */
 const waveKeysMax = 32
-/** After a wave with more bytes of values than this, the next wave has a single key. */
-const waveBytes = 256 * 1024
+/** The next wave has as many keys as would have given this many bytes of values in the last one. */
+const waveBytes = mebi
+/** A page with a larger value is read key by key. */
+const largeValueBytes = 256 * 1024
 /** A stream ends if more keys than this wait for another read. */
 const retriesMax = 4096
 /** A stream ends if a key or a page cannot be read for this long. */
@@ -346,7 +348,8 @@ export class PrefixStream implements Watcher {
       // The values must not stay in memory while the stream waits for a slow client.
       results.length = 0
       this.#unsent.release()
-      this.#waveKeys = sentBytes > waveBytes ? 1 : Math.min(2 * wave.length, waveKeysMax)
+      const fitting = Math.ceil((wave.length * waveBytes) / Math.max(1, sentBytes))
+      this.#waveKeys = Math.min(2 * wave.length, fitting, waveKeysMax)
       this.#sent.trim(sentKeysMax(), this.#retries)
       await this.#request.client.drained()
     }
@@ -517,6 +520,6 @@ function wantedGroups(cursor: WatchCursor, { entries }: KeyPage, nowMs: number):
     return isPresent || isAfterCursor(cursor, versions, nowMs)
   })
   const keys = wanted.map(({ key }) => latin1Of(key))
-  const hasLarge = wanted.some(({ versions }) => valueBytesOf(versions) > waveBytes)
+  const hasLarge = wanted.some(({ versions }) => valueBytesOf(versions) > largeValueBytes)
   return hasLarge ? keys.map((key) => [key]) : [keys]
 }
