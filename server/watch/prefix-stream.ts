@@ -58,6 +58,8 @@ const pendingBytesMax = mebi
 const pendingKeyBytes = 64
 /** A *wave* is a group of keys that are read at once. Waves double in size up to this many keys. */
 const waveKeysMax = 32
+/** The event of a key that needs no read takes a fraction of a turn. */
+const listedKeysPerTurn = 4
 /** The next wave has as many keys as would have given this many bytes of values in the last one. */
 const waveBytes = mebi
 /** A page with a larger value is read key by key. */
@@ -341,8 +343,10 @@ export class PrefixStream implements Watcher {
         return row === undefined ? reads.read(key, quorum, this.#unsent) : reads.show(key, row)
       }
       const results = await Promise.allSettled(wave.map(read))
-      if (!wave.every((key) => rows.has(key))) await this.#renewBookmark()
-      await Promise.all(wave.map(() => subscriptions.turns.take()))
+      const hasRead = !wave.every((key) => rows.has(key))
+      if (hasRead) await this.#renewBookmark()
+      const turns = hasRead ? wave.length : Math.ceil(wave.length / listedKeysPerTurn)
+      await Promise.all(Array.from({ length: turns }, () => subscriptions.turns.take()))
       this.#throwIfEnded()
       const sentBytes = this.#handleWave(wave, results, cause)
       // The values must not stay in memory while the stream waits for a slow client.

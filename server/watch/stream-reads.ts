@@ -26,6 +26,8 @@ interface StreamReadsParts {
 export type ReadQuorum = 'sloppy' | 'strict'
 
 const pageKeys = 256
+/** A page that brings its rows takes less time to send, so it is longer. */
+const pageKeysWithRows = 1000
 const concurrentReads = 128
 const concurrentPages = 4
 const recordsTimeoutMs = 2000
@@ -93,7 +95,7 @@ export class StreamReads {
       return data
         .page({
           range,
-          limit: pageKeys,
+          limit: hold === null ? pageKeys : pageKeysWithRows,
           r: watchQuorum,
           sloppy: false,
           withDead: true,

@@ -90,7 +90,7 @@ export const restoreMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/watch/prefix-stream.ts',
-        find: 'if (!wave.every((key) => rows.has(key))) await this.#renewBookmark()',
+        find: 'if (hasRead) await this.#renewBookmark()',
         replace: ''
       }
     ]
