@@ -27,7 +27,7 @@ export type ReadQuorum = 'sloppy' | 'strict'
 
 const pageKeys = 256
 /** A page that brings its rows takes less time to send, so it is longer. */
-const pageKeysWithRows = 1000
+const pageKeysWithRows = 4 * pageKeys
 const concurrentReads = 128
 const concurrentPages = 4
 const recordsTimeoutMs = 2000

@@ -7,7 +7,7 @@ import { SimCluster } from '../simulator/world/sim-cluster.ts'
 const keyAt = (i: number) => String(i).padStart(4, '0').padEnd(1000, 'x')
 const writesPerPage = 280
 
-for (const keys of [300, 1300]) {
+for (const keys of [300, 4300]) {
   it(`a watch beside a writer lists its ${keys} keys once`, async () => {
     const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8 })
     assert.ok(await cluster.start())

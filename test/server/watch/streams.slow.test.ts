@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it, mock } from 'node:test'
+import { batches } from '../../../core/lists.ts'
 import type { KeyView } from '../../../server/data/data-request.ts'
 import { Watcher } from '../../simulator/workload/watcher.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
@@ -300,8 +301,9 @@ describe('a stream that scans', () => {
     const { cluster } = stage
     const { data, requests } = cluster.nodeAt(0)
     const value = { contentType: 'text/plain', meta: [], value: Buffer.from('v') }
-    const keys = Array.from({ length: 600 }, (_, i) => `k${1000 + i}`)
-    await cluster.settle(Promise.all(keys.map((key) => data.put('b', key, value))))
+    const keys = Array.from({ length: 2100 }, (_, i) => `k${1000 + i}`)
+    for (const some of batches(keys, 700))
+      await cluster.settle(Promise.all(some.map((key) => data.put('b', key, value))))
     await cluster.time.advance(20_000)
     const page = requests.listings.page.bind(requests.listings)
     const listed = { pages: 0, keys: 0 }
@@ -326,7 +328,7 @@ describe('a stream that scans', () => {
     })
     await stage.connect(watcher, 0)
     assert.deepEqual(early, [true, true])
-    assert.equal(watcher.events.length, 603, 'no key is sent twice')
+    assert.equal(watcher.events.length, 2103, 'no key is sent twice')
   })
 
   it('sends the delete of a key that it has sent early and forgotten', async () => {
@@ -355,8 +357,8 @@ describe('a stream that scans', () => {
     await stage.remove('k1000')
     stage.listed.keys = 0
     await stage.connect(watcher, 0)
-    assert.deepEqual([watcher.state.has('k1000'), watcher.state.size], [false, 599])
-    assert.equal(stage.listed.keys, 600, 'the resume lists each key once')
+    assert.deepEqual([watcher.state.has('k1000'), watcher.state.size], [false, 2099])
+    assert.equal(stage.listed.keys, 2100, 'the resume lists each key once')
   })
 })
 
