@@ -60,6 +60,7 @@ test('a cluster is upgraded to the next release under load, and loses nothing', 
 })
 
 const skip = lacksReleases()
+const commitOfRelease070 = '3c487b3db1a1607b03c997a66e2912725c4e5e21'
 
 const isAtLevel = async (node: ServerProcess, level: number) =>
   (await clientOf(node).status()).overview?.featureLevel === level
@@ -82,6 +83,7 @@ test('a node that meets a cluster held at level 1 leaves it there, and its advic
 }, async (t) => {
   const { commit, reason } = earlierReleases.find(({ name }) => name === '0.6.0') ?? assert.fail()
   const oldProgram = await buildRelease(commit, temporaryTarget(t))
+  const betweenProgram = await buildRelease(commitOfRelease070, temporaryTarget(t))
   const lastProgram = await buildRelease(lastRelease.commit, temporaryTarget(t))
   const env = { ANNEAL_CLUSTER__MAX_FEATURE_LEVEL: '1' }
   const cluster = await ClusterProcess.start({ program: oldProgram, spares: 1, env })
@@ -116,7 +118,8 @@ test('a node that meets a cluster held at level 1 leaves it there, and its advic
 
   for (const node of [n4, n3, n1]) await restart(node, oldProgram)
   await n1.until('at level 2', () => isAtLevel(n1, 2))
-  for (const node of [n1, n2, n3, n4]) await restart(node, lastProgram)
+  for (const next of [betweenProgram, lastProgram])
+    for (const node of [n1, n2, n3, n4]) await restart(node, next)
   await restart(n3, program)
   await assertRepairs(n3)
 })
