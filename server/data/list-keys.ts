@@ -2,7 +2,6 @@ import { AnnealError } from '../../core/errors.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
-import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Hold } from '../process/fair-share.ts'
@@ -88,8 +87,7 @@ export async function listKeys<Shown extends Pick<ListedPage, 'last'>>(
         range: after === null || isBefore(whole, after.last) ? whole : keysAfter(whole, after.last),
         limit: request.limit,
         withDead: false,
-        // Only a command shows what a consistent key has decided.
-        valueMemory: typeOf(listing) === 'consistent' ? undefined : request.valueMemory,
+        valueMemory: request.valueMemory,
         trace: options.trace,
         r: quorumSpecFor(
           { cluster, config },

@@ -60,7 +60,7 @@ export interface PageRequest extends ListingOptions {
   readonly limit: number
   /** Includes the keys that have only tombstones or expired values, and fills in the `versions` of all keys. */
   readonly withDead: boolean
-  /** Asks for the small rows on which the quorum agrees. They count against this hold, which the caller releases. */
+  /** Asks for the small rows on which the quorum agrees, unless they are consistent. They count against this hold, which the caller releases. */
   readonly valueMemory?: Hold | undefined
 }
 

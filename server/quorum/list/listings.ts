@@ -6,7 +6,7 @@ import { getOrCreate } from '../../../core/maps.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { bucketNameOf, modeOf } from '../../../storage/rows/stored-bucket.ts'
+import { bucketNameOf, modeOf, typeOf } from '../../../storage/rows/stored-bucket.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import {
   decodeForeignObject,
@@ -104,7 +104,9 @@ export class Listings {
       Math.round(Math.log10(request.limit)),
       () => new PeerLatencies(this.#context)
     )
-    const paging = { ...request, deadline, latencies }
+    // Only a command shows what a consistent key has decided.
+    const valueMemory = typeOf(request.range) === 'consistent' ? undefined : request.valueMemory
+    const paging = { ...request, valueMemory, deadline, latencies }
     const entries: PageEntry[] = []
     let last: Buffer | null = null
     let bytes = 0
@@ -121,8 +123,7 @@ export class Listings {
           agreed && isWhole(agreed) ? agreed.valueBytes : 0
         )
         valueBytes += brought
-        hasMemory =
-          valueBytes < pageValueBytesMax && request.valueMemory?.tryKeep(brought) !== false
+        hasMemory = valueBytes < pageValueBytesMax && valueMemory?.tryKeep(brought) !== false
         for (let next = 0; next < candidates.length; ) {
           const some = nextCandidates(candidates, next, request.limit - entries.length)
           const found = await Promise.all(some.map((one) => this.#decide(paging, one)))

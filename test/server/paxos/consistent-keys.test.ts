@@ -101,3 +101,15 @@ test('a restore from quarantine is a new revision, and never replaces a value', 
   await cluster.settle(restore())
   assert.equal((await get()).etag, etag)
 })
+
+test('the first scan of a watch shows a key as a get does', async () => {
+  const { cluster, node, get } = await start('v')
+  await cluster.time.advance(1000)
+  const watcher = new Watcher('b')
+  watcher.connect(node)
+  assert.ok(await cluster.time.runUntil(() => watcher.isSynced, 10_000))
+  const [event] = watcher.events
+  assert.ok(event?.type === 'put')
+  const { revision, context } = await get()
+  assert.deepEqual([event.view.revision, event.view.context], [revision, context])
+})
