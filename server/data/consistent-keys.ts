@@ -1,18 +1,19 @@
 import { assert } from '../../core/assert.ts'
-import { ByteReader, noBytes } from '../../core/bytes.ts'
+import { ByteReader, equalBytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { checksum64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { decodeObject } from '../../storage/versions/object-codec.ts'
-import type { Versions } from '../../storage/versions/version.ts'
+import { decodeObject, isLargeValue } from '../../storage/versions/object-codec.ts'
+import type { Version, Versions } from '../../storage/versions/version.ts'
 import { incarnationLength, makeActor } from '../../storage/versions/version-vector.ts'
 import { versionOf } from '../paxos/apply-commands.ts'
 import { type Command, type CommandReply, findReceipt, notApplied } from '../paxos/command.ts'
 import type { CommandRouter } from '../paxos/command-router.ts'
-import { reservedRead, withheldBytesOf } from '../paxos/reserved-read.ts'
+import { comparingRead, reservedRead, sameResult, withheldBytesOf } from '../paxos/reserved-read.ts'
 import { outOfMemory, transferMs } from '../process/request-memory.ts'
 import type { RequestRecord } from '../process/request-record.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { ReplicaReader } from '../quorum/read/replica-reader.ts'
 import type { SetReply } from '../quorum/write/set-siblings.ts'
 import {
   type IncrementReply,
@@ -46,8 +47,11 @@ type ConsistentKeysContext = Pick<CoordinatorContext, 'cluster' | 'memory'>
 /** The fields of any write that becomes a command. */
 type CommandRequest = WriteRequest & Partial<PutRequest & IncrementRequest>
 
-/** A read without reserved memory. The proposer withholds a large value, and reports only its size. */
-const smallRead = reservedRead(0)
+interface ReadReply extends CommandReply {
+  /** This node's copy of the chosen version, in the place of the `result`. */
+  readonly own?: Versions
+}
+
 /** A repeated read reserves this multiple of the value's size. Otherwise it would never catch up with a value that keeps growing. */
 const growthMargin = 1.25
 /** The dot of a version that is only shown to the client, which never sees dots. */
@@ -57,8 +61,10 @@ const noDot = { actor: makeActor('0'.repeat(incarnationLength), 1), counter: 1 }
 export class ConsistentKeys implements KeyService {
   readonly #context: ConsistentKeysContext
   readonly #commands: CommandRouter
+  readonly #reader: ReplicaReader
 
-  constructor(context: ConsistentKeysContext, commands: CommandRouter) {
+  constructor(context: ConsistentKeysContext, commands: CommandRouter, reader: ReplicaReader) {
+    this.#reader = reader
     this.#context = context
     this.#commands = commands
     commands.register(keyChanges)
@@ -140,16 +146,37 @@ export class ConsistentKeys implements KeyService {
   }
 
   async #read(key: ObjectKey, request: RequestRecord, holdsLock = false): Promise<StableView> {
-    const first = await this.#commands.run(
-      key,
-      holdsLock ? reservedRead(0, true) : smallRead,
-      request
-    )
+    const [held] = this.#reader.rowHere(key)?.versions ?? []
+    const first: ReadReply =
+      held !== undefined && isLargeValue(held)
+        ? await this.#compare(key, held, request, holdsLock)
+        : await this.#commands.run(key, reservedRead(0, holdsLock), request)
     const withheldBytes = withheldBytesOf(first.result)
     const reply =
       withheldBytes === 0 ? first : await this.#readLarge(key, request, withheldBytes, holdsLock)
-    const versions = reply.result.length === 0 ? [] : decodeObject(reply.result)
+    const versions = first.own ?? (reply.result.length === 0 ? [] : decodeObject(reply.result))
     return { view: viewOf(reply, versions), versions, isSloppy: false }
+  }
+
+  /** Reads a key of which this node holds a large value. The proposer need not send that value, if it is the chosen one. */
+  async #compare(
+    key: ObjectKey,
+    { contentHash, size }: Version,
+    request: RequestRecord,
+    holdsLock: boolean
+  ): Promise<ReadReply> {
+    const hold = this.#context.memory.partOf(request.memory)
+    try {
+      const digest = { objectHash: contentHash, bytes: size }
+      const own = await this.#reader.readOwnCopy(key, digest, hold, request.trace)
+      // An expired value keeps its hash when this node removes it.
+      if (!own?.every(isLargeValue))
+        return await this.#commands.run(key, reservedRead(0, holdsLock), request)
+      const reply = await this.#commands.run(key, comparingRead(contentHash, holdsLock), request)
+      return equalBytes(reply.result, sameResult) ? { ...reply, own } : reply
+    } finally {
+      hold.release()
+    }
   }
 
   /** Repeats a read whose value was withheld, once this node has room for it. Errors: also `overloaded`. */

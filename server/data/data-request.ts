@@ -13,6 +13,7 @@ import type { CommandIdentity } from '../paxos/command.ts'
 import type { RequestDeadline, RequestRecord } from '../process/request-record.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
+import type { RowDigest } from '../quorum/read/replica-reader.ts'
 import type { GivenSibling, IfPresent, SetReply } from '../quorum/write/set-siblings.ts'
 import type { Conditions } from './conditions.ts'
 
@@ -32,6 +33,8 @@ export interface RequestOptions extends Omit<RequestRecord, 'deadline'> {
   readonly context?: string | undefined
   /** A read returns a document as its state, which `set` accepts, and not as plain JSON. */
   readonly asState?: boolean | undefined
+  /** The row on which the quorum of a listing has just agreed. If this node has it, a read of a key that is not consistent asks no peer. */
+  readonly listed?: RowDigest | null | undefined
   /** A write is refused unless its bucket has this type. */
   readonly bucketType?: BucketType | undefined
 }

@@ -6,7 +6,7 @@ import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { decodeListingCursor, encodeListingCursor } from '../quorum/list/cursor.ts'
-import type { Listings } from '../quorum/list/listings.ts'
+import type { Listings, PageEntry } from '../quorum/list/listings.ts'
 import { isInRange } from '../quorum/list/local-scan.ts'
 import type { KeyView, RequestOptions } from './data-request.ts'
 import type { DataService } from './data-service.ts'
@@ -39,10 +39,7 @@ export interface KeyListRequest {
 }
 
 /** A live key. */
-export interface ListedEntry {
-  readonly key: Buffer
-  /** The bytes of its values. */
-  readonly bytes: number
+export interface ListedEntry extends Pick<PageEntry, 'key' | 'bytes' | 'digest'> {
   /** Returns what a get would. Null if the page has not brought the values, so that the key must be read. */
   readonly view: (() => KeyView | Promise<KeyView>) | null
 }
@@ -98,9 +95,10 @@ export async function listKeys<Shown extends Pick<ListedPage, 'last'>>(
         sloppy: options.sloppy ?? config.replication.sloppy,
         timeoutMs: options.deadline.leftMs
       })
-      const entries = page.entries.map(({ key, bytes, whole }) => ({
+      const entries = page.entries.map(({ key, bytes, digest, whole }) => ({
         key,
         bytes,
+        digest,
         view: whole && (() => data.show(keyOf(listing.bucket, key), whole, options))
       }))
       return { listing, after, shown: await show({ ...page, entries }) }

@@ -71,7 +71,7 @@ export function openRequests(context: PaxosContext): Requests {
   const reads = new ReadCoordinator(context)
   const writes = new WriteCoordinator(context, reads)
   const commands = new CommandRouter(context)
-  const consistentKeys = new ConsistentKeys(context, commands)
+  const consistentKeys = new ConsistentKeys(context, commands, reads.reader)
   const transitions = new BucketTransitions(context)
   const plain = new PlainKeys(context, reads, writes)
   const documents = new DocumentKeys(context, reads, writes)

@@ -17,6 +17,7 @@ import type {
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
+import type { RowDigest } from '../quorum/read/replica-reader.ts'
 import { type ClientContext, decodeContext } from '../quorum/signed-context.ts'
 import type { WriteResult } from '../quorum/write/key-write.ts'
 import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
@@ -50,22 +51,34 @@ export abstract class QuorumKeys {
 
   async get(bucket: string, key: ObjectKey, request: Started<RequestOptions>): Promise<KeyView> {
     const atLeast = this.decodeContext(key, request)
-    return this.viewOf(key, await this.read(bucket, key, request, atLeast), request)
+    const own = request.listed && (await this.#readListed(key, request.listed, request))
+    return this.viewOf(key, own ?? (await this.read(bucket, key, request, atLeast)), request)
   }
 
   /** Errors: those of `ReadCoordinator.readStable`. */
   async getStable(key: ObjectKey, request: Started<StableReadOptions>): Promise<StableView> {
-    const result = await this.readStable(key, request)
+    const own = request.listed && (await this.#readListed(key, request.listed, request))
+    const result = own ?? (await this.readStable(key, request))
     return { ...result, view: await this.viewOf(key, result, {}) }
   }
 
   /** Shows versions that a listing has brought, as a read would. */
   show(key: ObjectKey, versions: Versions, request: RequestOptions): KeyView | Promise<KeyView> {
-    return this.viewOf(
-      key,
-      { versions, answered: 0, asked: 0, hinted: 0, isSloppy: false },
-      request
-    )
+    return this.viewOf(key, listedResultOf(versions), request)
+  }
+
+  async #readListed(
+    key: ObjectKey,
+    listed: RowDigest,
+    { memory, trace }: RequestOptions
+  ): Promise<KeyReadResult | null> {
+    const hold = this.context.memory.partOf(memory)
+    try {
+      const versions = await this.#reads.reader.readOwnCopy(key, listed, hold, trace)
+      return versions && listedResultOf(versions)
+    } finally {
+      hold.release()
+    }
   }
 
   protected abstract viewOf(
@@ -146,6 +159,10 @@ export abstract class QuorumKeys {
     }
     return this.#writes.write(key, change, terms, request)
   }
+}
+
+function listedResultOf(versions: Versions): KeyReadResult {
+  return { versions, answered: 0, asked: 0, hinted: 0, isSloppy: false }
 }
 
 /** Returns `r` or `w`: that of the request, or else that of the bucket, or else that of the node. */

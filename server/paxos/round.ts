@@ -36,7 +36,7 @@ import { type CommandOutcome, notApplied, outcomeUnknown, readVersion } from './
 import type { Confirmations } from './confirmations.ts'
 import { gatherVotes, type VoteRequest } from './gather-votes.ts'
 import type { PaxosContext } from './paxos-context.ts'
-import { lacksRoom, withheldResult } from './reserved-read.ts'
+import { lacksRoom, namesVersion, sameResult, withheldResult } from './reserved-read.ts'
 import { type Submission, unanswered } from './submission.ts'
 import type { Term } from './term.ts'
 import type { VoteTally } from './vote-tally.ts'
@@ -228,18 +228,25 @@ function answer(
   const proposer = round.context.selfId
   const asked = votes.replicas.length
   const answered = votes.replicas.filter(votes.hasGranted).length
-  const hasReads = results.some(({ command }) => command.change === readVersion.change)
+  let object: Uint8Array | null = null
+  const resultOfRead = (command: Submission) => {
+    if (version === null) return noBytes
+    if (namesVersion(command, version)) return sameResult
+    object ??= encodeObject([version], 'whole')
+    return object
+  }
   const ofRead = {
-    result: hasReads && version !== null ? encodeObject([version], 'whole') : noBytes,
     revision: state.revision,
     expiresAtMs: state.value?.expiresAtMs ?? 0,
     hasReceipt: false
   }
-  withholdFrom(round, state.value?.bytes.length ?? 0)
+  withholdFrom(round, version)
   for (const own of results) {
     const { command } = own
-    const { result, revision, expiresAtMs, hasReceipt } =
-      command.change === readVersion.change && !(own.result instanceof AnnealError) ? ofRead : own
+    const isRead = command.change === readVersion.change && !(own.result instanceof AnnealError)
+    if (isRead && command.state === 'answered') continue
+    const { revision, expiresAtMs, hasReceipt } = isRead ? ofRead : own
+    const result = isRead ? resultOfRead(command) : own.result
     if (result instanceof AnnealError) command.answer(result)
     else command.answer({ result, revision, expiresAtMs, hasReceipt, proposer, answered, asked })
   }
@@ -276,7 +283,7 @@ async function withOwnVersion<T>(
 ): Promise<T> {
   const { key, commands } = round
   const { store } = round.context
-  const isWanted = ({ size }: Version) => unanswered(commands).some((one) => !lacksRoom(one, size))
+  const isWanted = (own: Version) => unanswered(commands).some((one) => !lacksRoom(one, own))
   const mayLoad = (own: Version) => isWanted(own) && hasRoom(round, own.size)
   const values = ({ versions }: Row) => versions.filter(mayLoad)
   const load = ({ versions: [own] }: Row) =>
@@ -285,7 +292,7 @@ async function withOwnVersion<T>(
     const own = readAccepted(store, key, load) ?? null
     if (own !== null && !mayLoad(own) && isWanted(own))
       return makeRoom(round, own.size).then(() => withOwnVersion(round, use))
-    withholdFrom(round, own?.size ?? 0)
+    withholdFrom(round, own)
     endTermIfOvertaken(round, own)
     return use(own)
   })
@@ -445,11 +452,14 @@ function mayHaveSuccessor(context: PaxosContext, term: Term): Promise<boolean> {
   return promise
 }
 
-/** Answers the reads that have no room for a value of this size with the size. That is only a hint, so it needs no votes. */
-function withholdFrom({ context: { selfId: proposer }, commands }: Round, bytes: number): void {
+/** Answers the reads that have no room for the value of this version with its size. That is only a hint, so it needs no votes. */
+function withholdFrom(
+  { context: { selfId: proposer }, commands }: Round,
+  version: Version | null
+): void {
   for (const command of commands) {
-    if (!lacksRoom(command, bytes)) continue
-    const result = withheldResult(bytes)
+    if (version === null || !lacksRoom(command, version)) continue
+    const result = withheldResult(version.size)
     command.answer({
       result,
       revision: 0n,

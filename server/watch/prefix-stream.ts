@@ -9,10 +9,10 @@ import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { compareGenerations, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
-import { liveVersions, type Versions } from '../../storage/versions/version.ts'
+import { liveVersions } from '../../storage/versions/version.ts'
 import type { StableView } from '../data/data-request.ts'
 import type { Hold } from '../process/fair-share.ts'
-import type { KeyPage } from '../quorum/list/listings.ts'
+import type { KeyPage, PageEntry } from '../quorum/list/listings.ts'
 import { cursorExpired, type Scan, type WatchCursor, type WatchCursorCodec } from './cursor.ts'
 import {
   addToDigest,
@@ -48,8 +48,8 @@ export interface StreamParts {
 /** Why keys are read. The keys of a `scan` come in order, so the cursor's scan moves past them. A `change` can be any key. */
 type ReadCause = 'scan' | 'change'
 
-/** The rows that a page has brought, by key. Those keys need no read. */
-type ListedRows = ReadonlyMap<string, Versions>
+/** The rows of a page on which a majority agrees, by key. A key whose row is `whole` needs no read. */
+type ListedRows = ReadonlyMap<string, Pick<PageEntry, 'whole' | 'digest'>>
 
 const noRows: ListedRows = new Map()
 /** A stream with more changed keys waiting drops them, and scans instead. */
@@ -263,7 +263,7 @@ export class PrefixStream implements Watcher {
       hold
     )) {
       const rows = this.#usableRows(page)
-      if (rows.size > 0) await this.#renewBookmark()
+      if (page.entries.some(({ whole }) => whole !== null)) await this.#renewBookmark()
       const nowMs = this.#clock.now()
       for (const keys of wantedGroups(this.#cursor, page, nowMs)) await this.#deliverAll(keys, rows)
       this.#listed.release()
@@ -274,8 +274,8 @@ export class PrefixStream implements Watcher {
 
   /** A key that waits for another read may get it before its turn in the page, and must not go back then. */
   #usableRows({ entries }: KeyPage): ListedRows {
-    const rows = new Map<string, Versions>()
-    for (const { key, whole } of entries) if (whole !== null) rows.set(latin1Of(key), whole)
+    const agreed = entries.filter(({ digest }) => digest !== null)
+    const rows = new Map(agreed.map((entry) => [latin1Of(entry.key), entry]))
     for (const key of this.#retries.keys()) rows.delete(key)
     return rows
   }
@@ -340,10 +340,11 @@ export class PrefixStream implements Watcher {
       const quorum = this.#readQuorum()
       const read = (name: string) => {
         const [key, row] = [keyOf(this.#bucket, latin1Bytes(name)), rows.get(name)]
-        return row === undefined ? reads.read(key, quorum, this.#unsent) : reads.show(key, row)
+        if (row?.whole) return reads.show(key, row.whole)
+        return reads.read(key, quorum, this.#unsent, row?.digest ?? null)
       }
       const results = await Promise.allSettled(wave.map(read))
-      const hasRead = !wave.every((key) => rows.has(key))
+      const hasRead = !wave.every((key) => rows.get(key)?.whole)
       if (hasRead) await this.#renewBookmark()
       const turns = hasRead ? wave.length : Math.ceil(wave.length / listedKeysPerTurn)
       await Promise.all(Array.from({ length: turns }, () => subscriptions.turns.take()))
@@ -524,6 +525,6 @@ function wantedGroups(cursor: WatchCursor, { entries }: KeyPage, nowMs: number):
     return isPresent || isAfterCursor(cursor, versions, nowMs)
   })
   const keys = wanted.map(({ key }) => latin1Of(key))
-  const hasLarge = wanted.some(({ versions }) => valueBytesOf(versions) > largeValueBytes)
+  const hasLarge = wanted.some(({ bytes }) => bytes > largeValueBytes)
   return hasLarge ? keys.map((key) => [key]) : [keys]
 }

@@ -1,3 +1,4 @@
+import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { inlineValueBytesMax } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
@@ -8,7 +9,7 @@ import type { Versions } from '../../storage/versions/version.ts'
 import type { StableView } from '../data/data-request.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { outOfMemory } from '../process/request-memory.ts'
-import type { KeyPage } from '../quorum/list/listings.ts'
+import type { KeyPage, PageEntry } from '../quorum/list/listings.ts'
 import type { Bookmark } from './bookmarks.ts'
 import { SharedWork } from './shared-work.ts'
 import type { Subscriptions } from './subscriptions.ts'
@@ -50,15 +51,21 @@ export class StreamReads {
   }
 
   /**
-   * Reads a key. Large values count against the `hold` of the first stream that receives them.
+   * Reads a key, which a page may have `listed`. Large values count against the `hold` of the first stream that receives them.
    *
    * Errors: `overloaded`, and those of `DataService.getStable`.
    */
-  async read(key: ObjectKey, quorum: ReadQuorum, hold: Hold): Promise<StableView> {
-    const name = `${quorum} ${key.id}`
+  async read(
+    key: ObjectKey,
+    quorum: ReadQuorum,
+    hold: Hold,
+    listed: PageEntry['digest']
+  ): Promise<StableView> {
+    // The result for a listed row may be older than a notice, so only streams with the same row share it.
+    const name = `${quorum} ${listed === null ? '' : toHex(listed.objectHash)} ${key.id}`
     await this.#parts.subscriptions.turns.take(name)
     const result = await this.#reads.run(name, () =>
-      this.#parts.data.getStable(key, { r: watchQuorum, sloppy: quorum === 'sloppy' })
+      this.#parts.data.getStable(key, { r: watchQuorum, sloppy: quorum === 'sloppy', listed })
     )
     const bytes = valueBytesOf(result.versions)
     if (bytes <= inlineValueBytesMax || this.#counted.has(result)) return result

@@ -9,7 +9,12 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import type { Generation } from '../../storage/rows/stored-bucket.ts'
 import type { Versions } from '../../storage/versions/version.ts'
-import type { KeyView, RequestOptions, StableView } from '../data/data-request.ts'
+import type {
+  KeyView,
+  RequestOptions,
+  StableReadOptions,
+  StableView
+} from '../data/data-request.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { PageRequest } from '../quorum/list/listing-round.ts'
@@ -84,7 +89,7 @@ export interface WatchedData {
   checkKey(bucket: string, key: string): ObjectKey
   get(bucket: string, key: string, options: RequestOptions): Promise<KeyView>
   /** Reads a state of the key that no later read at this quorum goes back behind. */
-  getStable(key: ObjectKey, options: { r: QuorumSpec; sloppy: boolean }): Promise<StableView>
+  getStable(key: ObjectKey, options: StableReadOptions): Promise<StableView>
   /** Shows the versions that a page has brought, as `getStable` would. */
   show(key: ObjectKey, versions: Versions): KeyView | Promise<KeyView>
   /** Lists one page of keys, within the default time limit of a request. */

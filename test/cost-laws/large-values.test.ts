@@ -1,6 +1,8 @@
 /** A put loads no value that it supersedes, and a get asks each replica once. */
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
+import { changeBucket } from '../../server/data/change-bucket.ts'
+import { keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { SimCluster } from '../simulator/world/sim-cluster.ts'
 
 const contentOf = (bytes: number, letter: string) =>
@@ -58,6 +60,57 @@ for (const bytes of [8000, 100_000, 1_000_000]) {
       assert.deepEqual(loads(), [1, 0, 0])
     }
   })
+
+  test(`a listed value of ${bytes} bytes needs no peer, unless it has changed since`, async (t) => {
+    const { cluster, node } = await start(t, 0)
+    const { context } = await cluster.settle(node.data.put('b', 'k', contentOf(bytes, 'a')))
+    const range = keysWithPrefix(Buffer.from('b'))
+    const terms = { r: 'quorum', sloppy: false, timeoutMs: 1000 } as const
+    const page = node.requests.listings.page({ ...terms, range, limit: 1, withDead: false })
+    const listed = (await cluster.settle(page)).entries[0]?.digest
+    const request = t.mock.method(node.peers, 'request')
+    const get = async () => {
+      request.mock.resetCalls()
+      const { siblings } = await cluster.settle(node.data.get('b', 'k', { listed }))
+      const asksPeer = request.mock.calls.some((call) => call.arguments[2].kind === 'read')
+      return [String(siblings[0]?.value), asksPeer]
+    }
+    assert.deepEqual(await get(), ['a'.repeat(bytes), false])
+    await cluster.settle(node.data.put('b', 'k', { ...contentOf(bytes, 'b'), context }))
+    assert.deepEqual(await get(), ['b'.repeat(bytes), true])
+  })
+
+  test(`a consistent value of ${bytes} bytes travels only to a replica that lacks it`, async (t) => {
+    const { cluster, node } = await start(t, 2 ** 22)
+    await cluster.settle(changeBucket(node, 'c', { type: 'consistent' }))
+    const put = (letter: string) =>
+      cluster.settle(node.data.put('c', 'k', contentOf(bytes, letter)))
+    const { coordinator } = await put('a')
+    await cluster.time.advance(1000)
+    const reader = cluster.nodeAt(cluster.nodes.findIndex(({ id }) => id !== coordinator))
+    const runs = t.mock.method(reader.requests.commands, 'run')
+    const get = async () => {
+      runs.mock.resetCalls()
+      const { siblings } = await cluster.settle(reader.data.get('c', 'k', {}))
+      const replies = await Promise.all(runs.mock.calls.map((call) => call.result))
+      return [
+        String(siblings[0]?.value),
+        replies.map((reply) => Number(reply?.result.length) > bytes)
+      ]
+    }
+    assert.deepEqual(await get(), ['a'.repeat(bytes), [false]])
+
+    // The reader's copy stays as it is now.
+    const [old] = runs.mock.calls.map((call) => call.arguments[0])
+    assert.ok(old !== undefined)
+    const stale = reader.requests.reads.reader
+    const row = stale.rowHere(old)
+    const { siblings } = await cluster.settle(reader.data.get('c', 'k', {}))
+    t.mock.method(stale, 'rowHere', () => row)
+    t.mock.method(stale, 'readOwnCopy', async () => siblings)
+    await put('b')
+    assert.deepEqual(await get(), ['b'.repeat(bytes), bytes > 65_536 ? [false, true] : [true]])
+  })
 }
 
 test('a replica refuses a large object that differs from its checksum', async (t) => {
@@ -75,4 +128,16 @@ test('a replica refuses a large object that differs from its checksum', async (t
   // A node of 0.8.0 sends no checksum.
   assert.equal(await kindOf({ checksum: undefined }), 'acknowledged')
   assert.equal(await kindOf({ object: flipped, checksum: undefined }), 'failure')
+})
+
+test('a read does without its own copy if the disk is slow', async (t) => {
+  const { cluster, node } = await start(t, 2 ** 22)
+  await cluster.settle(changeBucket(node, 'c', { type: 'consistent' }))
+  const { coordinator } = await cluster.settle(node.data.put('c', 'k', contentOf(8000, 'a')))
+  await cluster.time.advance(1000)
+  const other = cluster.nodes.find(({ id }) => id !== coordinator)
+  assert.ok(other?.node)
+  other.disk.readStallMs = 20_000
+  const { siblings } = await cluster.settle(other.node.data.get('c', 'k', { timeoutMs: 500 }))
+  assert.equal(String(siblings[0]?.value), 'a'.repeat(8000))
 })

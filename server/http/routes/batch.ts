@@ -20,6 +20,7 @@ import { readResult } from '../kv/read-result.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { defaultContentType, jsonWithList } from '../kv/value-formats.ts'
 import { problemOf, withApplied } from '../problem.ts'
+import { sendResponse } from '../response.ts'
 import { type BatchOperation, batchSchema } from '../schemas/batch.ts'
 
 /** The parts of the node that the route uses. */
@@ -80,7 +81,8 @@ export function registerBatchRoute(app: App, route: BatchRouteParts): void {
     ticket.charge(Math.max(1, body.ops.length), 1)
     const results = await new BatchRun(route, call, optionsOf(call, query)).runAll(body.ops)
     const parts = jsonWithList({ atomic: false }, 'results', results)
-    return reply.type('application/json; charset=utf-8').send(Buffer.concat(parts))
+    const headers = { 'content-type': 'application/json; charset=utf-8' }
+    sendResponse(reply, { status: 200, headers, body: parts })
   })
 }
 

@@ -14,6 +14,7 @@ import type { App } from '../http-context.ts'
 import { readResult } from '../kv/read-result.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { jsonWithList } from '../kv/value-formats.ts'
+import { sendResponse } from '../response.ts'
 import { bucketParams } from '../schemas/data.ts'
 import { listKeysSchema, listLimitDefault } from '../schemas/list-keys.ts'
 
@@ -56,7 +57,7 @@ async function sendPage(
   bucket: string,
   query: ListQuery,
   reply: FastifyReply
-): Promise<object | string> {
+): Promise<object | string | undefined> {
   const { raw, call } = reply.request
   const options = { ...optionsOf(call, query), asState: query.state }
   const valueMemory = query.values ? call.ticket.memory.part() : undefined
@@ -84,16 +85,18 @@ async function sendPage(
   if (shown.items === null) call.holdResponse(totalLength(shown.keys))
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
   const { keys, items } = shown
-  if (!prefersOverJson(raw.headers.accept, ndjson)) {
-    reply.type('application/json; charset=utf-8')
-    return items === null
-      ? { keys, cursor }
-      : Buffer.concat(jsonWithList({ keys, cursor }, 'items', items))
-  }
-  reply.type(ndjson)
+  const isJson = !prefersOverJson(raw.headers.accept, ndjson)
+  reply.type(isJson ? 'application/json; charset=utf-8' : ndjson)
   const end = cursor === null ? '' : `${JSON.stringify({ cursor })}\n`
-  if (items === null) return keys.map((key) => `${JSON.stringify({ key })}\n`).join('') + end
-  return Buffer.concat([...items.flatMap((item) => [...item, newline]), Buffer.from(end)])
+  if (items === null)
+    return isJson
+      ? { keys, cursor }
+      : keys.map((key) => `${JSON.stringify({ key })}\n`).join('') + end
+  const body = isJson
+    ? jsonWithList({ keys, cursor }, 'items', items)
+    : [...items.flatMap((item) => [...item, newline]), Buffer.from(end)]
+  sendResponse(reply, { status: 200, headers: {}, body })
+  return undefined
 }
 
 function withoutValues({ entries, last }: ListedPage): ShownPage {
@@ -119,14 +122,14 @@ async function readValues(
     valueBytes += bytes
     return i === 0 || valueBytes <= pageValueBytesMax
   })
-  const get = (key: string) => {
+  const get = (key: string, listed: ListedEntry['digest']) => {
     // If the reads shared the memory of the request, all of them could overdraw the limit at once.
     const memory = gateway.memory.hold(call.ticket.party)
-    return api.keys.get(bucket, key, { ...options, memory, context: undefined })
+    return api.keys.get(bucket, key, { ...options, memory, context: undefined, listed })
   }
   const read = async (entry: ListedEntry) => {
     const key = keyText(entry.key)
-    const view = await (entry.view?.() ?? get(key))
+    const view = await (entry.view?.() ?? get(key, entry.digest))
     if (view.state !== 'found') return null
     const item = readResult(view, { key })
     call.growResponse(key.length + totalLength(item))

@@ -24,6 +24,7 @@ import { ownRequest, type RequestRecord } from '../../process/request-record.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { PeerLatencies } from '../read/peer-latencies.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
+import type { RowDigest } from '../read/replica-reader.ts'
 import type { ListingOptions, ListingRoundRequest, PageRequest } from './listing-round.ts'
 import { ListingRound, type ListingRoundResult } from './listing-round.ts'
 import { headersOf, isInRange, type ListedRow, orderOf } from './local-scan.ts'
@@ -40,6 +41,8 @@ export interface PageEntry {
   readonly versions: Versions
   /** What a read of the key would return. Null if the page has not brought it. See `PageRequest.valueMemory`. */
   readonly whole: Versions | null
+  /** The row on which the quorum agrees, for `RequestOptions.listed`. Null if the replicas differ. */
+  readonly digest: RowDigest | null
 }
 
 export interface KeyPage {
@@ -248,7 +251,8 @@ export class Listings {
         isLive: agreed.live,
         bytes: agreed.valueBytes,
         versions,
-        whole: wholeOf(agreed)
+        whole: wholeOf(agreed),
+        digest: { objectHash: agreed.objectHash, bytes: agreed.valueBytes }
       }
     }
     const terms = { r, sloppy, atLeast: null }
@@ -269,7 +273,8 @@ export class Listings {
       isLive: live.length > 0,
       bytes: valueBytesOf(live),
       versions: headers,
-      whole: null
+      whole: null,
+      digest: null
     }
   }
 }

@@ -309,8 +309,8 @@ export class ReadAttempt {
       answer = startup === null ? readHere() : startup.then(readHere)
     }
     const isPending = answer instanceof Promise || answer.kind === 'withheld'
-    const hash = isOwnRow && isPending ? this.#reader.hashHere(this.read.key) : null
-    if (hash !== null) this.#loading = { hash, equals: [] }
+    const row = isOwnRow && isPending ? this.#reader.rowHere(this.read.key) : null
+    if (row !== null) this.#loading = { hash: row.objectHash, equals: [] }
     if (answer instanceof Promise) void answer.then(onAnswer)
     else onAnswer(answer)
   }

@@ -1,13 +1,14 @@
-import { noBytes } from '../../../core/bytes.ts'
+import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { AnnealError, logIfBug, tryDecode } from '../../../core/errors.ts'
 import type { LatencyHistogram } from '../../../core/latency-histogram.ts'
+import { smallMessageBytesMax } from '../../../core/limits.ts'
 import { type Trace, traceDisk } from '../../../core/trace.ts'
 import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import { DamagedRowError } from '../../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
-import { hashObject } from '../../../storage/versions/version.ts'
+import { hashObject, type Versions } from '../../../storage/versions/version.ts'
 import { peerWaitMs } from '../../peers/peer-client.ts'
 import type { Outcome } from '../../peers/requests.ts'
 import type { Hold } from '../../process/fair-share.ts'
@@ -31,6 +32,8 @@ export interface NodeRead extends Pick<Question, 'node' | 'source'> {
   readonly trace: Trace | undefined
 }
 
+type LocalRead = Pick<NodeRead, 'key' | 'source' | 'reservedBytes' | 'trace'>
+
 /** `withheld`: the node's object is large, and exceeds the reservation. */
 export type NodeAnswer = ReadAnswer | { readonly kind: 'withheld'; readonly bytes: number }
 
@@ -40,6 +43,15 @@ export interface SameAnswer {
   readonly mayLackWrites: boolean
 }
 
+/** Identifies a row whose values are not at hand. */
+export interface RowDigest {
+  readonly objectHash: Uint8Array
+  /** The bytes of its values. */
+  readonly bytes: number
+}
+
+/** After this time, a read does without this node's copy. */
+const ownCopyMsMax = 100
 const absent: VersionsAnswer = { kind: 'versions', versions: [], objectHash: hashObject([]) }
 
 /** Reads a key from one node, local or remote, and measures how long each peer in this region takes. */
@@ -63,7 +75,7 @@ export class ReplicaReader {
   }
 
   /** Reads from this node. It answers at once from the cache, and otherwise waits for the disk without a limit. It never fails. */
-  readHere(read: NodeRead): NodeAnswer | Promise<NodeAnswer> {
+  readHere(read: LocalRead): NodeAnswer | Promise<NodeAnswer> {
     const { store, hintStore } = this.#context
     const values = (row: Row) => reservedVersions(row, read.reservedBytes)
     try {
@@ -78,11 +90,31 @@ export class ReplicaReader {
     }
   }
 
-  /** Returns the hash of this node's row, or null unless that row is in memory and intact. */
-  hashHere(key: ObjectKey): Uint8Array | null {
+  /**
+   * Returns the versions of a row from this node's own copy, which saves their transfer. Large values count against `hold`.
+   * Returns null if this node has no such row, no free memory or a slow disk.
+   */
+  async readOwnCopy(
+    key: ObjectKey,
+    { objectHash, bytes }: RowDigest,
+    hold: Hold,
+    trace: Trace | undefined
+  ): Promise<Versions | null> {
+    const { selfId, replicasOf, health, deadlines } = this.#context
+    if (!replicasOf(key).includes(selfId) || !health.isWithinReach(selfId)) return null
+    if (bytes > smallMessageBytesMax && !hold.tryReserve(bytes)) return null
+    const read = this.readHere({ key, source: 'row', reservedBytes: bytes, trace })
+    const answer =
+      read instanceof Promise ? await withTimeLimit(deadlines, ownCopyMsMax, read) : read
+    if (answer === tooLate || answer.kind !== 'versions') return null
+    return equalBytes(answer.objectHash, objectHash) ? answer.versions : null
+  }
+
+  /** Returns this node's row, or null unless that row is in memory and intact. */
+  rowHere(key: ObjectKey): Row | null {
     const { store } = this.#context
     try {
-      return store.isLoaded(key) ? (store.read(key)?.objectHash ?? null) : null
+      return store.isLoaded(key) ? store.read(key) : null
     } catch {
       // The read of the row meets the same error, and reports it.
       return null
@@ -114,7 +146,7 @@ export class ReplicaReader {
     peers.request(node, isLarge ? 'bulk' : 'small', request, leftMs, onOutcome, { trace })
   }
 
-  #ownRow({ key, reservedBytes }: NodeRead): NodeAnswer {
+  #ownRow({ key, reservedBytes }: LocalRead): NodeAnswer {
     const { store, standings } = this.#context
     if (!standings.may('serve', key)) return { kind: 'not_ready' }
     const row = store.read(key)
@@ -126,7 +158,7 @@ export class ReplicaReader {
     return { kind: 'versions', versions, objectHash: row.objectHash, mayLackWrites }
   }
 
-  #ownHints({ key, reservedBytes }: NodeRead): NodeAnswer {
+  #ownHints({ key, reservedBytes }: LocalRead): NodeAnswer {
     const versions = this.#context.hintStore.heldFor(key)
     const bytes = unreservedBytes(versions, reservedBytes)
     if (bytes > 0) return { kind: 'withheld', bytes }
