@@ -1,8 +1,9 @@
 import { assert } from '../../core/assert.ts'
 import { ByteReader, equalBytes, noBytes } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, badBody } from '../../core/errors.ts'
 import { checksum64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { revisionIn } from '../../storage/versions/acceptance.ts'
 import { decodeObject, isLargeValue } from '../../storage/versions/object-codec.ts'
 import type { Version, Versions } from '../../storage/versions/version.ts'
 import { incarnationLength, makeActor } from '../../storage/versions/version-vector.ts'
@@ -13,6 +14,7 @@ import { comparingRead, reservedRead, sameResult, withheldBytesOf } from '../pax
 import { outOfMemory, transferMs } from '../process/request-memory.ts'
 import type { RequestRecord } from '../process/request-record.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import { noReplicas } from '../quorum/quorum.ts'
 import type { ReplicaReader } from '../quorum/read/replica-reader.ts'
 import type { SetReply } from '../quorum/write/set-siblings.ts'
 import {
@@ -83,6 +85,12 @@ export class ConsistentKeys implements KeyService {
     return this.#read(key, request)
   }
 
+  /** The version is one that a listing has found, so it may be that of a write with an unknown outcome. */
+  describe(_key: ObjectKey, headers: Versions): KeyView {
+    const acceptance = headers[0]?.acceptance
+    return viewOf({ revision: acceptance ? revisionIn(acceptance) : 0n, ...noReplicas }, headers)
+  }
+
   async put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReply> {
     const { value: bytes, contentType, meta, conditions } = request
     const value = { bytes, contentType, meta, expiresAtMs: 0 }
@@ -102,6 +110,12 @@ export class ConsistentKeys implements KeyService {
     key: ObjectKey,
     request: Started<WriteRequest>
   ): Promise<WriteReply> {
+    if (request.onlySeen)
+      throw notApplied(
+        badBody(
+          'a consistent key has no context, so onlySeen cannot hold: give its ETag in ifMatch'
+        )
+      )
     const reply = await this.#write(key, deleteCommand(request.conditions), request)
     checkApplied(reply)
     return writeReplyOf(reply)
@@ -262,7 +276,10 @@ function fingerprintOf(operation: string, request: CommandRequest): number {
 }
 
 /** Returns the key as the client sees it. The proposer has decided whether the value has expired, so this node's clock is not consulted. */
-function viewOf({ revision, answered, asked }: CommandReply, versions: Versions): KeyView {
+function viewOf(
+  { revision, answered, asked }: Pick<CommandReply, 'revision' | 'answered' | 'asked'>,
+  versions: Versions
+): KeyView {
   const siblings = versions.filter(({ tombstone }) => !tombstone)
   const state = revision === 0n ? 'none' : keyStateOf(siblings, versions)
   const etag = state === 'found' ? String(revision) : ''

@@ -55,7 +55,12 @@ export interface WriteRequest extends RequestOptions {
    * which excludes no other writer: it is checked against a quorum read, which shares its timeout with the write.
    */
   readonly conditions?: Conditions | undefined
-  /** Observes that quorum read, before the check. The simulator judges it like any other read. */
+  /**
+   * A delete removes nothing that its `context` has not seen. A `siblings` bucket never does. An `lww` or `crdt` bucket
+   * checks a quorum read, and refuses the delete with `precondition_failed` if the key has changed.
+   */
+  readonly onlySeen?: boolean | undefined
+  /** Observes the quorum read for the conditions, before the check. The simulator judges it like any other read. */
   readonly onConditionRead?: ((view: KeyView) => void) | undefined
   /** Called before a put is repeated without its context. The simulator then expects it to supersede nothing. */
   readonly onBlindWrite?: (() => void) | undefined
@@ -143,6 +148,8 @@ export interface IncrementReply extends WriteReply {
 export interface KeyService {
   get(bucket: string, key: ObjectKey, request: Started<RequestOptions>): Promise<KeyView>
   getStable(key: ObjectKey, request: Started<StableReadOptions>): Promise<StableView>
+  /** Shows versions that have no values, as `get` would apart from the values and their sizes. */
+  describe(key: ObjectKey, headers: Versions): KeyView
   put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReply>
   delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReply>
   /** The request has at least one sibling, and only those that `survivorsOf` has kept. */

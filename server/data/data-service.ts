@@ -112,6 +112,11 @@ export class DataService {
     return (typeOf(key) === 'crdt' ? crdt : lww).show(key, versions, request)
   }
 
+  /** See `KeyService.describe`. */
+  describe(key: ObjectKey, headers: Versions): KeyView {
+    return this.#serviceOf(key).describe(key, headers)
+  }
+
   /** Reads a key for a watch. Errors: those of `ReadCoordinator.readStable` or `CommandRouter.run`. */
   getStable(key: ObjectKey, options: StableReadOptions): Promise<StableView> {
     return this.#serviceOf(key).getStable(key, this.timed(options))

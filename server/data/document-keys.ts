@@ -4,7 +4,12 @@ import { contextEntriesMax } from '../../core/limits.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
 import { emptyDocument } from '../../storage/documents/document.ts'
 import { stateContentType } from '../../storage/documents/document-codec.ts'
-import { asExported, importOf, showDocument } from '../../storage/documents/document-versions.ts'
+import {
+  asExported,
+  importOf,
+  showDocument,
+  shownHeaderOf
+} from '../../storage/documents/document-versions.ts'
 import { deleteKey, isRemoval, type Patch } from '../../storage/documents/patch.ts'
 import { observationOf } from '../../storage/documents/sight.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -20,7 +25,7 @@ import {
 import { covers, incarnationOf, makeActor } from '../../storage/versions/version-vector.ts'
 import { type PatchWrite, superseding } from '../../storage/versions/write.ts'
 import { ownRequest } from '../process/request-record.ts'
-import type { ReplicaCounts } from '../quorum/quorum.ts'
+import { noReplicas, type ReplicaCounts } from '../quorum/quorum.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import { canReadAllCopies } from '../quorum/write/confirm-document.ts'
@@ -30,6 +35,7 @@ import {
   etagOf,
   type KeyService,
   type KeyView,
+  keyStateOf,
   type PatchRequest,
   type RequestOptions,
   type SetRequest,
@@ -68,6 +74,16 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
 
   delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReply> {
     return this.patch(bucket, key, { ...request, operations: [deleteKey] })
+  }
+
+  /** The context has no observation, so a removal with it takes effect only while the document is unchanged. */
+  describe(key: ObjectKey, headers: Versions): KeyView {
+    const nowMs = this.context.clock.now()
+    const header = shownHeaderOf(headers, nowMs)
+    const siblings = header === null ? [] : [asShownAt(nowMs)(header)]
+    const context = encodeContext(this.context.keys, key, headsOf(headers))
+    const state = keyStateOf(siblings, headers)
+    return { state, siblings, context, etag: etagOfAll(siblings), ...noReplicas }
   }
 
   /** Imports a document as a patch. Two documents cannot be siblings, so the mode `add` keeps a document that is present. */
@@ -189,6 +205,7 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
         return read(quorumSpecFor(this.context, 'w', bucket, request))
       })
       if (conditions !== undefined) checkConditions(request, await this.viewOf(key, found, request))
+      if (request.onlySeen) this.checkAllSeen(found.versions, seen)
       return found.versions
     } catch (thrown) {
       throw AnnealError.from(thrown).code === 'precondition_failed' ? thrown : notStored(thrown)

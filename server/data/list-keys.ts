@@ -2,6 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
+import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Hold } from '../process/fair-share.ts'
@@ -34,13 +35,15 @@ export interface KeyListRequest {
   /** The cursor of the previous page; null for the first page. */
   readonly cursor: string | null
   readonly options: RequestOptions
-  /** Asks for the values that can come with the page. See `PageRequest.valueMemory`. */
-  readonly valueMemory?: Hold | undefined
+  /** What the page shows of each key beside its name. */
+  readonly content: 'nothing' | 'values' | 'details'
+  /** Counts the values that come with the page. See `PageRequest.valueMemory`. */
+  readonly valueMemory: Hold
 }
 
 /** A live key. */
 export interface ListedEntry extends Pick<PageEntry, 'key' | 'bytes' | 'digest'> {
-  /** Returns what a get would. Null if the page has not brought the values, so that the key must be read. */
+  /** Returns what a get would, but for `details` the values may be missing. Null if the key must be read. */
   readonly view: (() => KeyView | Promise<KeyView>) | null
 }
 
@@ -69,7 +72,7 @@ export async function listKeys<Shown extends Pick<ListedPage, 'last'>>(
   request: KeyListRequest,
   show: (page: ListedPage) => Shown | Promise<Shown>
 ): Promise<ShownListing<Shown>> {
-  const { bucket, prefix, reverse } = request
+  const { bucket, prefix, reverse, content } = request
   const options = data.timed(request.options)
   const { listing, after, shown } = await data.acrossGenerations(
     bucket,
@@ -84,7 +87,12 @@ export async function listKeys<Shown extends Pick<ListedPage, 'last'>>(
         range: after === null || isBefore(whole, after.last) ? whole : keysAfter(whole, after.last),
         limit: request.limit,
         withDead: false,
-        valueMemory: request.valueMemory,
+        withDetails: content === 'details',
+        // Only its state tells the size of a document.
+        valueMemory:
+          content === 'values' || (content === 'details' && typeOf(listing) === 'crdt')
+            ? request.valueMemory
+            : undefined,
         trace: options.trace,
         r: quorumSpecFor(
           { cluster, config },
@@ -95,12 +103,16 @@ export async function listKeys<Shown extends Pick<ListedPage, 'last'>>(
         sloppy: options.sloppy ?? config.replication.sloppy,
         timeoutMs: options.deadline.leftMs
       })
-      const entries = page.entries.map(({ key, bytes, digest, whole }) => ({
-        key,
-        bytes,
-        digest,
-        view: whole && (() => data.show(keyOf(listing.bucket, key), whole, options))
-      }))
+      const viewOf = ({ key, whole, versions }: PageEntry): ListedEntry['view'] => {
+        if (whole !== null) return () => data.show(keyOf(listing.bucket, key), whole, options)
+        return content === 'details'
+          ? () => data.describe(keyOf(listing.bucket, key), versions)
+          : null
+      }
+      const entries = page.entries.map((entry) => {
+        const { key, bytes, digest } = entry
+        return { key, bytes, digest, view: viewOf(entry) }
+      })
       return { listing, after, shown: await show({ ...page, entries }) }
     }
   )

@@ -17,6 +17,7 @@ import {
   superseding,
   withoutContext
 } from '../../storage/versions/write.ts'
+import { noReplicas } from '../quorum/quorum.ts'
 import { mayHaveHints } from '../quorum/read/hint-holders.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
@@ -68,9 +69,22 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     return this.#write(bucket, key, { ...write, expiry }, request)
   }
 
-  delete(bucket: string, key: ObjectKey, request: Started<WriteRequest>): Promise<WriteReply> {
-    const write = deleteWriteOf(this.decodeContext(key, request))
-    return this.#write(bucket, key, write, request)
+  async delete(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<WriteRequest>
+  ): Promise<WriteReply> {
+    const seen = this.decodeContext(key, request)
+    if (request.onlySeen && modeOf(key) === 'lww') {
+      const r = this.deleteReadQuorum(bucket, request)
+      const { versions } = await this.readBeforeWrite(bucket, key, { ...request, r })
+      this.checkAllSeen(versions, seen)
+    }
+    return this.#write(bucket, key, deleteWriteOf(seen), request)
+  }
+
+  describe(key: ObjectKey, headers: Versions): KeyView {
+    return this.viewOf(key, { versions: headers, ...noReplicas })
   }
 
   /** Imports siblings in one write. It skips those that the key already has, unless it replaces the key. */

@@ -4,8 +4,13 @@ import { hash64 } from '../../core/hash.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
-import { latestTimeOf, type Version, type Versions } from '../../storage/versions/version.ts'
-import { emptyVector } from '../../storage/versions/version-vector.ts'
+import {
+  latestTimeOf,
+  liveVersions,
+  type Version,
+  type Versions
+} from '../../storage/versions/version.ts'
+import { covers, emptyVector } from '../../storage/versions/version-vector.ts'
 import type {
   Content,
   DeleteWrite,
@@ -15,6 +20,7 @@ import type {
   WriteContext
 } from '../../storage/versions/write.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import { noReplicas } from '../quorum/quorum.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
 import type { RowDigest } from '../quorum/read/replica-reader.ts'
@@ -136,6 +142,14 @@ export abstract class QuorumKeys {
     return typeof w === 'number' && (w < 1 || w > replicas) ? r : w
   }
 
+  /** Checks the read before a delete with `onlySeen`. Errors: `precondition_failed`. */
+  protected checkAllSeen(found: Versions, seen: ClientContext | null): void {
+    const live = liveVersions(found, this.context.clock.now())
+    if (live.every(({ dot }) => covers(seen?.context ?? emptyVector, dot))) return
+    const message = 'the key was written after the read of this context, so nothing was deleted'
+    throw new AnnealError('precondition_failed', message)
+  }
+
   /** Returns the versions that a `set` finds. */
   protected async readBeforeSet(
     bucket: string,
@@ -162,7 +176,7 @@ export abstract class QuorumKeys {
 }
 
 function listedResultOf(versions: Versions): KeyReadResult {
-  return { versions, answered: 0, asked: 0, hinted: 0, isSloppy: false }
+  return { versions, ...noReplicas, isSloppy: false }
 }
 
 /** Returns `r` or `w`: that of the request, or else that of the bucket, or else that of the node. */

@@ -21,6 +21,9 @@ export interface ReplicaCounts {
   readonly hinted: number
 }
 
+/** The counts of a result that a listing has brought. */
+export const noReplicas: ReplicaCounts = { asked: 0, answered: 0, hinted: 0 }
+
 /**
  * Turns a request's `r` or `w` into a quorum in every layout in force. `replicas` gives the order of the partition's
  * replicas within each group.

@@ -59,8 +59,12 @@ export function joinRow(versions: Versions, nowMs: number): JoinedRow {
     )
   }
   const live = liveStates(versions, nowMs)
-  const expiring = (live[0] && sharedExpiries(versions).get(live[0])) ?? null
+  const expiring = expiringStateOf(versions, live)
   return { stored, state, live, expired, expiring, timeMs: latestTimeOf(versions) }
+}
+
+function expiringStateOf(versions: Versions, [live]: readonly StateVersion[]): StateVersion | null {
+  return (live && sharedExpiries(versions).get(live)) ?? null
 }
 
 export interface ShownDocument {
@@ -71,12 +75,21 @@ export interface ShownDocument {
 
 /** Joins the versions of a row. Every response that shows a document is made from this result. */
 export function showDocument(versions: Versions, nowMs: number): ShownDocument {
-  const { state, expired, expiring } = joinRow(versions, nowMs)
-  if (expiring === null) return { version: null, state }
-  const { dot, causalContext, expiresAtMs } = expiring
-  const joined = versions.filter((version) => isState(version) && !expired.includes(version))
+  const { state } = joinRow(versions, nowMs)
+  const header = shownHeaderOf(versions, nowMs)
+  if (header === null) return { version: null, state }
   const value = Buffer.from(objectJson(state.root))
-  const version: Version = {
+  return { version: { ...header, size: value.length, value }, state }
+}
+
+/** Returns the version of `showDocument` without its value and its size. It needs only the headers of the states. */
+export function shownHeaderOf(versions: Versions, nowMs: number): Version | null {
+  const expiring = expiringStateOf(versions, liveStates(versions, nowMs))
+  if (expiring === null) return null
+  const { dot, causalContext, expiresAtMs } = expiring
+  const expired = expiredStates(versions, nowMs)
+  const joined = versions.filter((version) => isState(version) && !expired.includes(version))
+  return {
     dot,
     causalContext,
     tombstone: false,
@@ -84,11 +97,10 @@ export function showDocument(versions: Versions, nowMs: number): ShownDocument {
     meta: [],
     timeMs: latestTimeOf(joined),
     expiresAtMs,
-    size: value.length,
-    value,
+    size: 0,
+    value: null,
     contentHash: hashObject(joined)
   }
-  return { version, state }
 }
 
 /** Returns the shown version with its state as the value, which an import accepts. */

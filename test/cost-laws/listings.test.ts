@@ -3,6 +3,7 @@ import { it, mock } from 'node:test'
 import { sumOf } from '../../core/lists.ts'
 import { changeBucket } from '../../server/data/change-bucket.ts'
 import type { KeysListed } from '../../server/peers/requests.ts'
+import { keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { SimCluster } from '../simulator/world/sim-cluster.ts'
 import { listPage } from '../support/list-page.ts'
 
@@ -96,3 +97,53 @@ it('a change of type ends its search among tombstones in time, and advises a dro
   })
   assert.ok(pages.mock.callCount() <= 11, `${pages.mock.callCount()} pages`)
 })
+
+for (const type of ['siblings', 'consistent'] as const) {
+  it(`the details of large ${type} values take the round of their names, and load no value`, async () => {
+    const { cluster, node } = await start(5, 64)
+    await cluster.settle(changeBucket(node, 'b', { type }))
+    const large = { ...value, value: Buffer.alloc(100_000), meta: [['a', 'b']] as const }
+    for (let i = 0; i < 50; i++) await cluster.settle(node.data.put('b', `k${i}`, large))
+    await cluster.time.advance(5000)
+    const range = keysWithPrefix(node.data.checkBucket('b'))
+    const terms = {
+      range,
+      limit: 100,
+      r: 'quorum',
+      sloppy: true,
+      timeoutMs: 5000,
+      withDead: false
+    } as const
+    const list = (withDetails: boolean) =>
+      cluster.settle(node.requests.listings.page({ ...terms, withDetails }))
+    // The first pages measure the peers, and may ask more of them.
+    for (let i = 0; i < 20; i++) await list(false)
+    const loads = cluster.nodes.map(
+      (_, i) => mock.method(cluster.nodeAt(i).store, 'withValues').mock
+    )
+    const sent = mock.method(node.peers, 'request').mock
+    const requestsOf = async (withDetails: boolean) => {
+      sent.resetCalls()
+      const { entries } = await list(withDetails)
+      const kinds = sent.calls.map((call) => call.arguments[2].kind)
+      return {
+        entries,
+        kinds: kinds.filter((kind) => /^(listKeys|read|coordinateRead|propose)$/.test(kind))
+      }
+    }
+    const [names, details] = [await requestsOf(false), await requestsOf(true)]
+    assert.deepEqual(details.kinds, names.kinds)
+    assert.deepEqual(
+      details.entries.map(({ bytes, versions }) => [
+        bytes,
+        versions[0]?.contentType,
+        versions[0]?.meta
+      ]),
+      Array(50).fill([100_000, 'text/plain', [['a', 'b']]])
+    )
+    assert.equal(
+      sumOf(loads, (one) => one.callCount()),
+      0
+    )
+  })
+}

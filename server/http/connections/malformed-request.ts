@@ -15,11 +15,20 @@ const timedOut: RequestFailure = {
   message: 'the request did not arrive in time'
 }
 
+const unencodedUrl: RequestFailure = {
+  code: 'bad_request',
+  message:
+    'the URL is malformed: percent-encode the UTF-8 of its key and its parameters, such as ü as %C3%BC and a space as %20'
+}
+
 /** Handles the server's `clientError`: an error of the socket, or input that is not valid HTTP. */
 export function onClientError({ code, message }: ClientError, socket: Socket): void {
   if (code === 'ECONNRESET') socket.destroy()
   else if (code === 'HPE_HEADER_OVERFLOW')
     refuse(socket, { code: 'headers_too_large', message: 'the headers are too large' })
+  // A space ends the URL, and the parser then misses the word HTTP.
+  else if (code === 'HPE_INVALID_URL' || message.includes('Expected HTTP/'))
+    refuse(socket, unencodedUrl)
   else refuse(socket, { code: 'bad_request', message: `this is not an HTTP request: ${message}` })
 }
 

@@ -27,15 +27,7 @@ export function valueBytes({ value }: Version): Buffer {
  */
 export function valueAsJson(version: Version, fields: object = {}): Buffer[] {
   const value = valueBytes(version)
-  const attributes = {
-    ...fields,
-    contentType: version.contentType,
-    lastModified: isoTime(version.timeMs),
-    expires: optionalIsoTime(version.expiresAtMs),
-    meta: Object.fromEntries(version.meta.map(([name, text]) => [name, decodeHeader(text)])),
-    etag: etagOf(version),
-    revision: version.acceptance?.revision.toString()
-  }
+  const attributes = { ...fields, ...attributesOf(version) }
   const head = `${JSON.stringify(attributes).slice(0, -1)},"value":"`
   if (value.length <= joinedBytesMax) return [Buffer.from(`${head}${value.toString('base64')}"}`)]
   const parts: Buffer[] = [Buffer.from(head)]
@@ -43,6 +35,18 @@ export function valueAsJson(version: Version, fields: object = {}): Buffer[] {
     parts.push(latin1Bytes(value.toString('base64', at, at + base64PartBytes)))
   }
   return [...parts, Buffer.from('"}')]
+}
+
+/** Returns what the headers of a get say about a value, as the fields of a JSON object. */
+export function attributesOf(version: Version): object {
+  return {
+    contentType: version.contentType,
+    lastModified: isoTime(version.timeMs),
+    expires: optionalIsoTime(version.expiresAtMs),
+    meta: Object.fromEntries(version.meta.map(([name, text]) => [name, decodeHeader(text)])),
+    etag: etagOf(version),
+    revision: version.acceptance?.revision.toString()
+  }
 }
 
 /** Decodes a header as UTF-8. Node.js decodes headers as Latin-1, but clients usually mean UTF-8. */

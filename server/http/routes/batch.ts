@@ -64,7 +64,7 @@ const conditions = ['ifMatch', 'ifNoneMatch'] as const
 const fieldsOf: Record<BatchOperation['op'], readonly (keyof BatchOperation)[]> = {
   get: ['context', 'state'],
   put: ['value', 'contentType', 'ttl', 'context', ...conditions],
-  delete: ['context', ...conditions],
+  delete: ['context', 'onlySeen', ...conditions],
   patch: ['ops', 'ttl', 'context', ...conditions],
   increment: ['by', 'ttl', ...conditions],
   touch: ['ttl', ...conditions],
@@ -307,7 +307,12 @@ class BatchRun {
   }
 
   async #delete(operation: BatchOperation, options: WriteRequest): Promise<OperationResult> {
-    const reply = await this.#route.keys.delete(operation.bucket, operation.key, options)
+    const { bucket, key, onlySeen } = operation
+    if (onlySeen && options.context === undefined)
+      throw badBody(
+        'a delete with onlySeen needs the context of a read or of a listing with details'
+      )
+    const reply = await this.#route.keys.delete(bucket, key, { ...options, onlySeen })
     const { status, context, etag, revision } = replyJson(reply)
     return resultOf({ status, context, etag, revision })
   }

@@ -1,16 +1,17 @@
 import type { FastifyReply } from 'fastify'
 import type { Static } from 'typebox'
 import { totalLength } from '../../../core/bytes.ts'
-import { AnnealError } from '../../../core/errors.ts'
+import { AnnealError, badParameter } from '../../../core/errors.ts'
 import { keyText } from '../../../core/key-text.ts'
 import { answerHeadBytesMax, pageValueBytesMax } from '../../../core/limits.ts'
 import type { NodeApi } from '../../api/node-api.ts'
 import type { RequestOptions, Started } from '../../data/data-request.ts'
-import type { ListedEntry, ListedPage } from '../../data/list-keys.ts'
+import type { KeyListRequest, ListedEntry, ListedPage } from '../../data/list-keys.ts'
 import { costOfKeys } from '../../gateway/token-rates.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App } from '../http-context.ts'
+import { keyDetails } from '../kv/key-details.ts'
 import { readResult } from '../kv/read-result.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { jsonWithList } from '../kv/value-formats.ts'
@@ -22,7 +23,7 @@ type ListQuery = Static<typeof listKeysSchema.querystring>
 
 interface ShownPage {
   readonly keys: readonly string[]
-  /** One JSON object for each key, in parts. Null without `values=true`. */
+  /** One JSON object for each key, in parts. Null without `values` or `details`. */
   readonly items: readonly Buffer[][] | null
   readonly last: Buffer | null
 }
@@ -60,7 +61,8 @@ async function sendPage(
 ): Promise<object | string | undefined> {
   const { raw, call } = reply.request
   const options = { ...optionsOf(call, query), asState: query.state }
-  const valueMemory = query.values ? call.ticket.memory.part() : undefined
+  const content = contentOf(query)
+  const valueMemory = call.ticket.memory.part()
   // An empty parameter counts as absent.
   const request = {
     bucket,
@@ -70,18 +72,20 @@ async function sendPage(
     reverse: query.reverse === true,
     limit: query.limit ?? listLimitDefault,
     cursor: query.cursor || null,
+    content,
     valueMemory,
-    // A page that runs out of time still returns its keys, so it must leave time for their values.
-    options: query.values ? { ...options, deadline: options.deadline.halved() } : options
+    // A page that runs out of time still returns its keys, so it must leave time to show them.
+    options: content === 'nothing' ? options : { ...options, deadline: options.deadline.halved() }
   }
   const { shown, cursor } = await api
     .listKeys<ShownPage>(request, (page) => {
       call.ticket.addCost(costOfKeys(page.examined))
-      return query.values ? readValues(api, call, bucket, page, options) : withoutValues(page)
+      if (content === 'nothing') return withoutValues(page)
+      return showItems(api, call, bucket, page, options, content)
     })
-    .finally(() => valueMemory?.release())
+    .finally(() => valueMemory.release())
   // Each value counts as a read.
-  call.ticket.addCost(shown.items?.length ?? 0)
+  if (content === 'values') call.ticket.addCost(shown.keys.length)
   if (shown.items === null) call.holdResponse(totalLength(shown.keys))
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
   const { keys, items } = shown
@@ -93,10 +97,21 @@ async function sendPage(
       ? { keys, cursor }
       : keys.map((key) => `${JSON.stringify({ key })}\n`).join('') + end
   const body = isJson
-    ? jsonWithList({ keys, cursor }, 'items', items)
+    ? jsonWithList({ keys, cursor }, content === 'values' ? 'items' : 'details', items)
     : [...items.flatMap((item) => [...item, newline]), Buffer.from(end)]
   sendResponse(reply, { status: 200, headers: {}, body })
   return undefined
+}
+
+/** Errors: `bad_parameter`. */
+function contentOf({ values, details }: ListQuery): KeyListRequest['content'] {
+  if (values && details)
+    throw badParameter(
+      'details',
+      'a listing takes either values or details: use details for the sizes and types, and values for the bytes'
+    )
+  if (values) return 'values'
+  return details ? 'details' : 'nothing'
 }
 
 function withoutValues({ entries, last }: ListedPage): ShownPage {
@@ -104,23 +119,24 @@ function withoutValues({ entries, last }: ListedPage): ShownPage {
 }
 
 /**
- * Shows the values of a page. It reads those that the page has not brought, and leaves out the keys that were deleted meanwhile.
+ * Shows the values or the details of a page. It reads the values that the page has not brought, and leaves out the keys that were deleted meanwhile.
  * The page ends early if its values are
  * large, if memory is short, or if a read fails. Errors: those of its first key.
  */
-async function readValues(
+async function showItems(
   api: ListingApi,
   call: HttpCall,
   bucket: string,
   page: ListedPage,
-  options: Started<RequestOptions>
+  options: Started<RequestOptions>,
+  content: 'values' | 'details'
 ): Promise<ShownPage> {
   const { gateway } = call.http
   const { clock } = call.http.environment
   let valueBytes = 0
   const entries = page.entries.filter(({ bytes }, i) => {
     valueBytes += bytes
-    return i === 0 || valueBytes <= pageValueBytesMax
+    return i === 0 || content === 'details' || valueBytes <= pageValueBytesMax
   })
   const get = (key: string, listed: ListedEntry['digest']) => {
     // If the reads shared the memory of the request, all of them could overdraw the limit at once.
@@ -131,7 +147,8 @@ async function readValues(
     const key = keyText(entry.key)
     const view = await (entry.view?.() ?? get(key, entry.digest))
     if (view.state !== 'found') return null
-    const item = readResult(view, { key })
+    const item =
+      content === 'values' ? readResult(view, { key }) : keyDetails(key, view, entry.bytes)
     call.growResponse(key.length + totalLength(item))
     return { key, item }
   }

@@ -56,6 +56,9 @@ const batchOperation = Type.Object(
       ttl: nullable(ttlSchema),
       ifMatch: etags('If-Match'),
       ifNoneMatch: etags('If-None-Match'),
+      onlySeen: yesOrNo(
+        'For a delete with a context: in an lww or crdt bucket, 412 if the key has changed'
+      ),
       idempotencyKey: idempotencyKeySchema,
       by: Type.Union([smallAmount, int64Amount]),
       siblings: Type.Array(givenSibling, { maxItems: siblingsCeiling }),

@@ -26,16 +26,41 @@ const item = Type.Object(
   }
 )
 const items = Type.Optional(Type.Array(item, { description: 'With values=true: one for each key' }))
+const keyDetails = Type.Object(
+  {
+    key: anyText,
+    size: nullable(
+      count('The bytes of all siblings; null for a document whose stored state exceeds 4 KiB')
+    ),
+    siblings: count('1, or more after concurrent writes'),
+    contentType: text('With siblings, that of the latest one, as are lastModified and meta'),
+    lastModified: text('ISO 8601'),
+    expires: nullable(text('ISO 8601; null: never')),
+    meta: Type.Record(anyText, anyText),
+    etag: anyText,
+    revision: Type.Optional(text('In a consistent bucket')),
+    context: nullable(text('null in a consistent bucket'))
+  },
+  { title: 'KeyDetails' }
+)
+const details = Type.Optional(
+  Type.Array(keyDetails, { description: 'With details=true: one for each key' })
+)
 const page = {
   description:
     'Keys in the order of their bytes. A page may be short, or empty, although it has a cursor',
   headers: { 'X-Cursor': text('The cursor; absent on the last page, or if it is very long') },
   content: {
     'application/json': {
-      schema: Type.Object({ keys: Type.Array(anyText), cursor, items }, { title: 'KeyPage' })
+      schema: Type.Object(
+        { keys: Type.Array(anyText), cursor, items, details },
+        { title: 'KeyPage' }
+      )
     },
     'application/x-ndjson': {
-      schema: text('One {"key":…} or one item per line, then {"cursor":…} unless it is null')
+      schema: text(
+        'One {"key":…} or one item or one of the details per line, then {"cursor":…} unless it is null'
+      )
     }
   }
 }
@@ -55,6 +80,7 @@ export const listKeysSchema = {
     end: text('Only keys before this one, in either direction'),
     reverse: yesOrNo('true: the greatest key comes first'),
     values: yesOrNo('true: adds the values, as `items`'),
+    details: yesOrNo('true: adds what HEAD tells about each key, as `details`'),
     state: yesOrNo('true: a document comes as its state, which a set accepts'),
     limit: Type.Integer({
       minimum: 1,

@@ -60,6 +60,8 @@ export interface PageRequest extends ListingOptions {
   readonly limit: number
   /** Includes the keys that have only tombstones or expired values, and fills in the `versions` of all keys. */
   readonly withDead: boolean
+  /** Fills in the `versions` of the keys, with their content types and metadata. It excludes `withDead`. */
+  readonly withDetails?: boolean
   /** Asks for the small rows on which the quorum agrees, unless they are consistent. They count against this hold, which the caller releases. */
   readonly valueMemory?: Hold | undefined
 }
@@ -342,7 +344,7 @@ export class ListingRound {
   /** Returns the request for a node that holds this share of the partitions. */
   #message(share: number, senders: readonly string[]): ListKeysRequest {
     const { clock, cluster } = this.#context
-    const { range, withDead, limit, deadline, valueMemory } = this.#request
+    const { range, withDead, withDetails = false, limit, deadline, valueMemory } = this.#request
     const isCurrent = cluster.featureLevel >= listedValuesLevel
     const wantsValues = isCurrent && valueMemory !== undefined
     return {
@@ -355,7 +357,8 @@ export class ListingRound {
       nowMs: clock.now(),
       hintsFor: [],
       withDead,
-      senders: wantsValues ? senders : [],
+      withDetails,
+      senders: wantsValues || (isCurrent && withDetails) ? senders : [],
       objectBytes: wantsValues ? Math.ceil(share * roundObjectBytesMax) : 0,
       // The rest of the time is for the waits in the queues, and for the keys that must be read.
       workMs: isCurrent ? Math.ceil(deadline.leftMs / 4) : 0

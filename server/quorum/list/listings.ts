@@ -1,6 +1,6 @@
 import { asBuffer, equalBytes, latin1Of } from '../../../core/bytes.ts'
 import { AnnealError, notReady, tryDecode } from '../../../core/errors.ts'
-import { listLimitMax, mebi, pageValueBytesMax } from '../../../core/limits.ts'
+import { inlineValueBytesMax, listLimitMax, mebi, pageValueBytesMax } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { getOrCreate } from '../../../core/maps.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
@@ -27,9 +27,9 @@ import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import type { RowDigest } from '../read/replica-reader.ts'
 import type { ListingOptions, ListingRoundRequest, PageRequest } from './listing-round.ts'
 import { ListingRound, type ListingRoundResult } from './listing-round.ts'
-import { headersOf, isInRange, type ListedRow, orderOf } from './local-scan.ts'
+import { detailsOf, headersOf, isInRange, type ListedRow, orderOf } from './local-scan.ts'
 
-/** A page ends once its keys have this many bytes. */
+/** A page ends once its keys and their details have this many bytes. */
 const pageBytesMax = 4 * mebi
 
 export interface PageEntry {
@@ -37,7 +37,7 @@ export interface PageEntry {
   readonly isLive: boolean
   /** The bytes of the live values. */
   readonly bytes: number
-  /** The merged versions with empty values and without metadata. Empty without `withDead`. */
+  /** The merged versions with empty values and without metadata. Empty without `withDead`, but see `PageRequest.withDetails`. */
   readonly versions: Versions
   /** What a read of the key would return. Null if the page has not brought it. See `PageRequest.valueMemory`. */
   readonly whole: Versions | null
@@ -120,7 +120,7 @@ export class Listings {
       do {
         const range: KeyRange = last === null ? request.range : keysAfter(request.range, last)
         const round = await this.#round({ ...paging, range, limit: request.limit - entries.length })
-        const { candidates, bound, listed } = this.#merge(range, round, request.withDead)
+        const { candidates, bound, listed } = this.#merge(range, round, request)
         examined += listed
         const brought = sumOf(candidates, ({ agreed }) =>
           agreed && isWhole(agreed) ? agreed.valueBytes : 0
@@ -131,7 +131,8 @@ export class Listings {
           const some = nextCandidates(candidates, next, request.limit - entries.length)
           const found = await Promise.all(some.map((one) => this.#decide(paging, one)))
           for (const entry of found) if (entry !== null) entries.push(entry)
-          for (const { key } of some) bytes += key.length
+          for (const { key, agreed } of some)
+            bytes += key.length + (request.withDetails ? (agreed?.headers.length ?? 0) : 0)
           next += some.length
           last = some.at(-1)?.key ?? last
           const isFull = entries.length === request.limit || bytes >= pageBytesMax
@@ -210,7 +211,11 @@ export class Listings {
   }
 
   /** Merges the answers up to `bound`, the first of their last keys. A node may have further keys beyond its own last. */
-  #merge(range: KeyRange, { rows, hints, quorumOf }: ListingRoundResult, withDead: boolean) {
+  #merge(
+    range: KeyRange,
+    { rows, hints, quorumOf }: ListingRoundResult,
+    { withDead, withDetails }: PageRequest
+  ) {
     const order = orderOf(range)
     const answers = [...rows, ...hints]
     const ends = answers.map(({ last }) => asBuffer(last)).filter((last) => last.length > 0)
@@ -232,8 +237,13 @@ export class Listings {
       const isAgreed = !isHinted && others.every((other) => isSameRow(first, other))
       if (!isAgreed || first?.objectHash.length === 0)
         candidates.push({ key, agreed: null, rows: [first, ...others] })
-      else if (first !== undefined && (first.live || withDead))
-        candidates.push({ key, agreed: others.find((one) => one && isWhole(one)) ?? first })
+      else if (first !== undefined && (first.live || withDead)) {
+        const hasMore = (one?: ListedKey) =>
+          one && (isWhole(one) || (withDetails && one.headers.length > 0))
+        // The replica that was to send the details may have been late.
+        const agreed = [first, ...others].find(hasMore) ?? (withDetails ? null : first)
+        candidates.push({ key, agreed })
+      }
     }
     return { candidates: candidates.sort((a, b) => order(a.key, b.key)), bound, listed: byKey.size }
   }
@@ -243,17 +253,13 @@ export class Listings {
     paging: ListingRoundRequest,
     { key, agreed, rows = [] }: Candidate
   ): Promise<PageEntry | null> {
-    const { range, r, sloppy, withDead, deadline } = paging
-    if (agreed !== null) {
-      const versions = withDead ? decodeObject(agreed.headers) : []
-      return {
-        key,
-        isLive: agreed.live,
-        bytes: agreed.valueBytes,
-        versions,
-        whole: wholeOf(agreed),
-        digest: { objectHash: agreed.objectHash, bytes: agreed.valueBytes }
-      }
+    const { range, r, sloppy, withDead, withDetails, deadline } = paging
+    // For 0.8.0 peers: they send small rows in the place of details.
+    const whole = agreed && paging.valueMemory ? wholeOf(agreed) : null
+    if (agreed !== null && (!withDetails || whole !== null || agreed.headers.length > 0)) {
+      const { live: isLive, valueBytes: bytes, headers, objectHash } = agreed
+      const versions = headers.length > 0 ? decodeObject(headers) : []
+      return { key, isLive, bytes, versions, whole, digest: { objectHash, bytes } }
     }
     const terms = { r, sloppy, atLeast: null }
     const objectKey = keyOf(range.bucket, key)
@@ -267,11 +273,18 @@ export class Listings {
     }
     const live = liveVersions(versions, this.#context.clock.now())
     if ((withDead ? versions : live).length === 0) return null
+    const bytes = valueBytesOf(live)
+    if (withDetails) {
+      const isWanted =
+        paging.valueMemory !== undefined && valueBytesOf(versions) <= inlineValueBytesMax
+      const small = isWanted ? versions : null
+      return { key, isLive: true, bytes, versions: detailsOf(versions), whole: small, digest: null }
+    }
     const headers = withDead ? headersOf(versions) : []
     return {
       key,
       isLive: live.length > 0,
-      bytes: valueBytesOf(live),
+      bytes,
       versions: headers,
       whole: null,
       digest: null

@@ -137,7 +137,7 @@ async function listRows(
 /** Describes a loaded row. Returns null if the row has gone since the index was read. */
 function describeRow(
   { store, selfId, replicasOf }: CoordinatorContext,
-  { nowMs, withDead, senders }: ListKeysRequest,
+  { nowMs, withDead, withDetails, senders, objectBytes: wantedBytes }: ListKeysRequest,
   key: ObjectKey,
   peer: string | null
 ): DescribedRow | null {
@@ -155,12 +155,25 @@ function describeRow(
     headers: withDead ? encodeObject(headersOf(versions), 'row') : noBytes,
     object: noBytes
   }
-  if (!listed.live || objectBytes.length > smallRowBytesMax || versions.some(isLargeValue))
-    return { listed, smallBytes: 0 }
-  const smallBytes = objectBytes.length
+  if (!listed.live) return { listed, smallBytes: 0 }
+  const isSmall = objectBytes.length <= smallRowBytesMax && !versions.some(isLargeValue)
+  const smallBytes = isSmall ? objectBytes.length : 0
   if (senders.find((id) => replicasOf(key).includes(id)) !== selfId) return { listed, smallBytes }
+  if (withDetails && !(isSmall && wantedBytes > 0))
+    return { listed: { ...listed, headers: encodeObject(detailsOf(versions), 'row') }, smallBytes }
+  if (!isSmall) return { listed, smallBytes }
   const whole = peer === null ? { versions } : { object: objectBytes }
   return { listed: { ...listed, ...whole }, smallBytes }
+}
+
+/** Like `headersOf`, with the content types and the metadata, and without receipts. */
+export function detailsOf(versions: Versions): Versions {
+  return headersOf(versions).map(({ acceptance, ...header }, i) => ({
+    ...header,
+    contentType: versions[i]?.contentType ?? '',
+    meta: versions[i]?.meta ?? [],
+    ...(acceptance && { acceptance: { ballot: acceptance.ballot, revision: acceptance.revision } })
+  }))
 }
 
 /** Returns the versions with empty values and without metadata. */

@@ -314,6 +314,7 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       withDead: bool,
       senders: fc.array(text, { maxLength: 3 }),
       objectBytes: uint32,
+      withDetails: fc.boolean(),
       workMs: uint32
     },
     plain

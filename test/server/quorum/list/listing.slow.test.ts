@@ -116,6 +116,7 @@ describe('a listing in a simulated cluster', () => {
       kind: 'listKeys',
       senders: [],
       objectBytes: 0,
+      withDetails: false,
       workMs: 0,
       ...range,
       limit: 1000,
