@@ -11,6 +11,7 @@ import type { Backoff } from './backoff.ts'
 import { AnnealClientError, hasCode } from './client-error.ts'
 import { callOptions, rangeOptions } from './data-calls.ts'
 import type { DataClient } from './data-client.ts'
+import type { DeletedKeys, DeletePrefixOptions } from './delete-prefix.ts'
 import type { EditOptions } from './edit.ts'
 import type { HttpCaller } from './http-caller.ts'
 import { jsonAdvice, lossIn, type NameIfJson } from './json.ts'
@@ -111,6 +112,17 @@ interface OnInvalid {
 
 export interface ListEntriesOptions extends RangeOfKeys, OnInvalid {}
 
+export interface PageOptions extends ListEntriesOptions {
+  /** The cursor of the previous page. Without one, the page is the first. */
+  readonly cursor?: string | null | undefined
+}
+
+export interface EntryPage<E> {
+  readonly entries: readonly E[]
+  /** Pass this with the same range to get the next page; null after the last page. */
+  readonly cursor: string | null
+}
+
 export interface WriteOptions extends CallOptions {
   /** Seconds until the value expires; 0 means never. */
   readonly ttlSeconds?: number | undefined
@@ -171,6 +183,7 @@ export interface HandleParts {
 }
 
 const contentType = 'application/json'
+const entriesPerPage = 100
 const getOptions = [...callOptions, 'r']
 const deleteOptions = [...callOptions, 'r', 'w']
 const writeOptions = [...callOptions, 'w', 'ttlSeconds']
@@ -253,6 +266,38 @@ abstract class Bucket<T, E extends Entry<T>> {
         ...(range.reverse ? { end: last } : { start: `${last}\0` })
       }
     }
+  }
+
+  /** Returns up to `limit` entries, by default 100. Only the last page has fewer. Errors: those of `list`. */
+  async page(options: PageOptions = {}): Promise<EntryPage<E>> {
+    checkArgument('the options', options, kinds.object)
+    const { cursor: given, onInvalid = rethrow, limit = entriesPerPage, ...range } = options
+    checkOptions(
+      { ...options, cursor: given ?? undefined },
+      'cursor',
+      'onInvalid',
+      ...rangeOptions,
+      ...callOptions
+    )
+    await this.parts.checkType(this.type, true).catch(onlyTransient)
+    const entries: E[] = []
+    let cursor = given ?? null
+    do {
+      const rest = { limit: limit - entries.length, cursor: cursor ?? undefined, values: true }
+      const page = await this.client.list(this.name, { ...range, ...rest })
+      for (const item of page.items ?? []) {
+        const entry = await ifValid(item.key, this.entryOf(item), onInvalid)
+        if (entry !== undefined) entries.push(entry)
+      }
+      cursor = page.cursor
+    } while (cursor !== null && entries.length < limit)
+    return { entries, cursor }
+  }
+
+  /** Deletes the keys with a prefix. `AnnealClient.deletePrefix` has the rules. */
+  async deletePrefix(prefix: string, options: DeletePrefixOptions = {}): Promise<DeletedKeys> {
+    await this.parts.checkType(this.type, true).catch(onlyTransient)
+    return this.client.deletePrefix(this.name, prefix, options)
   }
 
   /** Yields the present keys, then `synced`, and then each change. It skips invalid values. `AnnealClient.watch` has the rules. */
@@ -385,14 +430,14 @@ abstract class Bucket<T, E extends Entry<T>> {
   }
 
   /**
-   * Runs `AnnealClient.update` on typed values, and returns the value that the key then has. An existing key keeps what the
-   * options do not name.
+   * Runs `AnnealClient.update` on typed values, and returns the value that the key then has, with the ETag of its write.
+   * An existing key keeps what the options do not name.
    */
   protected async change(
     key: string,
     next: (values: readonly Sibling[]) => Promise<T | NoValue>,
     options: CallOptions & EditOptions
-  ): Promise<T | undefined> {
+  ): Promise<{ readonly value: T | undefined; readonly etag: string }> {
     let kept: readonly Sibling[] = []
     const merge: Merge<Merged | NoValue> = async (values) => {
       const result = await next(values)
@@ -405,8 +450,12 @@ abstract class Bucket<T, E extends Entry<T>> {
     }
     const all = { ...options, ttlSecondsIfNew: this.ttlSeconds, bucketType: this.type }
     const written = await this.write(() => this.client.update(this.name, key, merge, all))
-    if (written !== null) return this.decode(key, new TextDecoder().decode(written.value))
-    return kept.length === 0 ? undefined : this.oneValueOf(key, kept)
+    if (written === null)
+      return { value: kept.length === 0 ? undefined : await this.oneValueOf(key, kept), etag: '' }
+    return {
+      value: await this.decode(key, new TextDecoder().decode(written.value)),
+      etag: written.etag
+    }
   }
 
   protected async updateWith<Result extends T | NoValue>(
@@ -419,19 +468,19 @@ abstract class Bucket<T, E extends Entry<T>> {
     checkKeys([key])
     const next = async (values: readonly Sibling[]) =>
       updater(values.length === 0 ? undefined : await this.oneValueOf(key, values))
-    return this.change(key, next, options) as Promise<Updated<T, Result>>
+    return (await this.change(key, next, options)).value as Updated<T, Result>
   }
 
-  /** Stores a value, with the handle's time to live unless the options name another. */
+  /** Stores a value, with the handle's time to live unless the options name another. Resolves with its ETag. */
   protected async store(
     key: string,
     value: T,
     options: WriteOptions & DeleteOptions
-  ): Promise<void> {
+  ): Promise<string> {
     checkKeys([key])
     const text = await this.encode(key, value)
     const all = { ...this.withTtl(options), contentType, bucketType: this.type }
-    await this.write(() => this.client.put(this.name, key, text, all))
+    return (await this.write(() => this.client.put(this.name, key, text, all))).etag
   }
 
   protected async remove(key: string, options: DeleteOptions): Promise<void> {
@@ -517,7 +566,8 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
     return Transaction.run(this.#atomicBucket, action, options)
   }
 
-  async put(key: string, value: T, options: WriteOptions & IfMatch = {}): Promise<void> {
+  /** Stores a value, and resolves with its ETag. */
+  async put(key: string, value: T, options: WriteOptions & IfMatch = {}): Promise<string> {
     checkOptions(options, ...writeOptions, 'ifMatch')
     return this.store(key, value, options)
   }
@@ -587,7 +637,8 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
 export class LwwBucket<T> extends Bucket<T, Entry<T>> {
   readonly type = 'lww'
 
-  async put(key: string, value: T, options: WriteOptions & Quorums<'w'> = {}): Promise<void> {
+  /** Stores a value, and resolves with its ETag. */
+  async put(key: string, value: T, options: WriteOptions & Quorums<'w'> = {}): Promise<string> {
     checkOptions(options, ...writeOptions)
     return this.store(key, value, options)
   }
@@ -637,13 +688,13 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
 
   /**
    * Stores a value in place of the entry `replacing`, which an earlier read has returned. Without that entry, the write has
-   * seen no value, so the resolver merges it with the present ones.
+   * seen no value, so the resolver merges it with the present ones. Resolves with the ETag of the stored value.
    */
   async put(
     key: string,
     value: T,
     options: WriteOptions & Replacing<T> & Quorums<'w'> = {}
-  ): Promise<void> {
+  ): Promise<string> {
     checkOptions(options, ...writeOptions, 'replacing')
     checkKeys([key])
     // The resolver could hide a part of the value that JSON would change.
@@ -658,7 +709,7 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
     const merged = async (values: readonly Sibling[]) =>
       values.length === 0 ? value : this.#resolve([...(await this.#decodeAll(key, values)), value])
     // The read needs no more replicas than the write. A value that it misses stays as a sibling.
-    await this.change(key, merged, this.withTtl({ ...rest, r: rest.w }))
+    return (await this.change(key, merged, this.withTtl({ ...rest, r: rest.w }))).etag
   }
 
   /** Deletes the entry `replacing`, and spares the writes that it has not seen. Without that entry, it deletes all present values. */

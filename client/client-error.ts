@@ -1,4 +1,5 @@
 import type { ServerErrorCode } from './gen/admin-types.ts'
+import type { BatchResult } from './types.ts'
 
 /** The codes of the server and of the client. A newer server may send a code that is not among them. */
 export type ErrorCode =
@@ -72,6 +73,12 @@ export class AnnealClientError extends Error {
     return new AnnealClientError(node, problem, true)
   }
 
+  /** Converts the result of an operation that has failed in a batch. */
+  static fromResult(node: string, result: BatchResult): AnnealClientError {
+    const text = JSON.stringify({ ...result, revision: result.revision?.toString() })
+    return AnnealClientError.fromAnswer(node, result.status, text)
+  }
+
   static unexplained(node: string, status: number): AnnealClientError {
     const detail = `${node} answered ${status} with an empty body`
     const problem: Problem = { code: 'unexplained', title: 'Unexplained error', detail, status }
@@ -107,6 +114,13 @@ export class AnnealClientError extends Error {
     const detail = `the call to ${node} was aborted before ${when}`
     const problem: Problem = { code: 'aborted', title: 'Aborted', detail, status: 0 }
     return new AnnealClientError(node, problem, sent, reason)
+  }
+
+  /** Reports a call that has used up its time limit. */
+  static outOfTime(node: string, limitMs: number, cause: unknown): AnnealClientError {
+    const detail = `${node} gave no answer in time: the call has a time limit of ${limitMs} ms, which the client's option timeoutMs sets`
+    const problem: Problem = { code: 'unreachable', title: 'Unreachable', detail, status: 0 }
+    return new AnnealClientError(node, problem, true, cause)
   }
 
   /** Converts an error of the transport. */

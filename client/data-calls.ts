@@ -90,7 +90,7 @@ export function readCall(
 export function putCall(
   bucket: string,
   key: string,
-  value: Uint8Array | string,
+  value: Uint8Array | ArrayBuffer | string,
   options: PutOptions
 ): Call {
   const put = keyCall('PUT', bucket, key, options, putOptions)
@@ -121,9 +121,9 @@ export function batchCall(operations: readonly BatchOperation[], options: BatchO
 }
 
 export function listCall(bucket: string, options: ListOptions): Call {
-  const shared = callQuery(options, ...rangeOptions, 'cursor', 'values', 'state')
-  const { prefix, start, end, reverse, limit, cursor, values, state, r } = options
-  const query = { prefix, start, end, reverse, limit, cursor, values, state, r, ...shared }
+  const shared = callQuery(options, ...rangeOptions, 'cursor', 'values', 'state', 'details')
+  const { prefix, start, end, reverse, limit, cursor, values, state, details, r } = options
+  const query = { prefix, start, end, reverse, limit, cursor, values, state, details, r, ...shared }
   const path = withQuery(`/kv/${segment('bucket', bucket)}`, query)
   return { method: 'GET', path, ...callLimits(options) }
 }
@@ -188,7 +188,7 @@ const fieldsByOperation = {
   get: ['context', 'state'],
   put: [...writeFields, 'context', 'ttl', 'value', 'contentType'],
   patch: [...writeFields, 'context', 'ttl', 'ops'],
-  delete: [...writeFields, 'context'],
+  delete: [...writeFields, 'context', 'onlySeen'],
   increment: [...writeFields, 'ttl', 'by'],
   touch: [...writeFields, 'ttl'],
   set: ['siblings', 'ifPresent', 'copies', 'type']

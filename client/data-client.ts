@@ -13,6 +13,7 @@ import {
   waitSecondsMax,
   writeOptions
 } from './data-calls.ts'
+import { type DeletedKeys, type DeletePrefixOptions, deletePrefix } from './delete-prefix.ts'
 import { type AnnealClientOptions, HttpCaller, isUnavailable } from './http-caller.ts'
 import { checkArgument, checkOptions, jsonBody, kinds } from './requests.ts'
 import {
@@ -20,7 +21,7 @@ import {
   batchResultOf,
   getResultOf,
   headResultOf,
-  itemOf,
+  listResultOf,
   type PageJson,
   rangeResultOf,
   writeResultOf
@@ -35,6 +36,7 @@ import type {
   HeadResult,
   IncrementOptions,
   IncrementResult,
+  KeyDetails,
   ListedItem,
   ListOptions,
   ListResult,
@@ -103,14 +105,21 @@ export class DataClient {
     return headResultOf(await this.caller.call(readCall('HEAD', bucket, key, options)))
   }
 
-  /** Stores a value. It replaces the versions that `options.context` covers, and without a context it may become a sibling. */
+  /**
+   * Stores a value. It replaces the versions that `options.context` covers, and without a context it may become a sibling.
+   * The type of a Blob or a File is the default of `contentType`.
+   */
   async put(
     bucket: string,
     key: string,
-    value: Uint8Array | string,
+    value: Uint8Array | ArrayBuffer | Blob | string,
     options: PutOptions = {}
   ): Promise<WriteResult> {
-    return writeResultOf(await this.caller.call(putCall(bucket, key, value, options)))
+    if (!(value instanceof Blob))
+      return writeResultOf(await this.caller.call(putCall(bucket, key, value, options)))
+    checkArgument('the options', options, kinds.object)
+    const contentType = options.contentType ?? (value.type || undefined)
+    return this.put(bucket, key, await value.arrayBuffer(), { ...options, contentType })
   }
 
   /**
@@ -163,6 +172,18 @@ export class DataClient {
     )
   }
 
+  /**
+   * Deletes the keys with a prefix, page by page. It spares a key that is written after it was listed. It repeats a request for
+   * 30 seconds after transient errors, and after an error it may be called again.
+   */
+  deletePrefix(
+    bucket: string,
+    prefix: string,
+    options: DeletePrefixOptions = {}
+  ): Promise<DeletedKeys> {
+    return deletePrefix(this, bucket, prefix, options)
+  }
+
   /** Runs many operations in one request. A batch is not atomic: each result has its own status. */
   async batch(
     operations: readonly BatchOperation[],
@@ -184,34 +205,40 @@ export class DataClient {
 
   /** Returns one page of the keys of a bucket, in order. A page may be short, or empty, although it has a cursor. */
   async list(bucket: string, options: ListOptions = {}): Promise<ListResult> {
-    const page = await this.caller.json<PageJson>(listCall(bucket, options), 'keys')
-    const result = { keys: page.keys, cursor: page.cursor ?? null }
-    return page.items === undefined ? result : { ...result, items: page.items.map(itemOf) }
+    const request = listCall(bucket, options)
+    return listResultOf(
+      await this.caller.json<PageJson>(request, options.details ? 'details' : 'keys')
+    )
   }
 
   /** Yields the keys of a range in order, and fetches the pages as they are needed. */
   async *keys(bucket: string, range: RangeOfKeys = {}): AsyncGenerator<string, void> {
-    for await (const { keys } of this.#pages(bucket, range, 'keys')) yield* keys
+    for await (const { keys } of this.#pages(bucket, range, {})) yield* keys
   }
 
   /** Like `keys`, with the values. */
   async *items(bucket: string, range: RangeOfKeys = {}): AsyncGenerator<ListedItem, void> {
-    for await (const { items = [] } of this.#pages(bucket, range, 'items')) yield* items
+    for await (const { items = [] } of this.#pages(bucket, range, { values: true })) yield* items
+  }
+
+  /** Like `keys`, with what `head` tells about each key. It reads no large value. */
+  async *details(bucket: string, range: RangeOfKeys = {}): AsyncGenerator<KeyDetails, void> {
+    for await (const { details = [] } of this.#pages(bucket, range, { details: true }))
+      yield* details
   }
 
   /** Yields the pages of a range, until the range or its `limit` ends. */
   async *#pages(
     bucket: string,
     range: RangeOfKeys,
-    content: 'keys' | 'items'
+    content: Pick<ListOptions, 'values' | 'details'>
   ): AsyncGenerator<ListResult, void> {
     checkOptions(range, ...rangeOptions, ...callOptions)
-    const request: ListOptions = content === 'items' ? { ...range, values: true } : range
     let left = range.limit ?? Infinity
     let cursor: string | undefined
     while (left > 0) {
       const limit = Math.min(left, keysPerPage)
-      const page: ListResult = await this.list(bucket, { ...request, limit, cursor })
+      const page: ListResult = await this.list(bucket, { ...range, ...content, limit, cursor })
       yield page
       if (page.cursor === null) return
       left -= page.keys.length

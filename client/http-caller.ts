@@ -8,13 +8,11 @@ import { checkOptions, escapePath } from './requests.ts'
 import { SilenceDetector } from './silence-detector.ts'
 import { sleep } from './sleep.ts'
 import { batchedByTick, type SendAttempt } from './tick-batcher.ts'
+import { RequestTimer, TimeLimits } from './time-limit.ts'
 import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
 import { credentialsFor, type TokenOption, tokenFromEnvironment } from './token.ts'
 import { type HeaderMap, type Transport, transportFor } from './transport.ts'
 
-const defaultTimeoutMs = 10_000
-/** How much longer than the server's timeout the client waits. */
-const graceMs = 5000
 /** The time that a request and its answer are allowed on the network. */
 const transitMs = 1000
 /** The default of the server's `http.defaultTimeoutMs`. */
@@ -38,7 +36,10 @@ const unavailableStatuses = [502, 503, 504]
 export interface AnnealClientOptions {
   /** Base URLs of one or more nodes of a cluster, such as `http://127.0.0.1:8801`. The first is preferred. */
   readonly nodes: readonly string[]
-  /** The time limit of one call, including failover. Default: 10 seconds. A longer `timeoutMs` on a call extends it. */
+  /**
+   * The time limit of one call, including failover. A longer `timeoutMs` on a call extends it. The default is 10 seconds, plus a
+   * second for each 16 KiB that the call sends or receives, up to 30, plus a second for each MiB.
+   */
   readonly timeoutMs?: number
   /** The access token. Default in Node.js: ANNEAL_TOKEN, or the file that ANNEAL_TOKEN_FILE names. */
   readonly token?: TokenOption | undefined
@@ -63,7 +64,7 @@ export class HttpCaller {
   readonly #table: NodeTable
   readonly #silence: SilenceDetector
   readonly #idempotencyKeys = new IdempotencyKeys()
-  readonly #timeoutMs: number
+  readonly #limits: TimeLimits
   readonly #send: Transport
   /** The URL scheme of a node that is given as `host:port`. */
   readonly #scheme: 'http' | 'https'
@@ -74,7 +75,7 @@ export class HttpCaller {
   constructor(options: AnnealClientOptions) {
     const {
       nodes,
-      timeoutMs = defaultTimeoutMs,
+      timeoutMs,
       token = tokenFromEnvironment(),
       tls = tlsFromEnvironment(),
       moreNodes,
@@ -83,7 +84,7 @@ export class HttpCaller {
     this.#credentials = credentialsFor(token)
     if (!Array.isArray(nodes) || nodes.length === 0)
       throw new TypeError("pass at least one URL, as in { nodes: ['http://127.0.0.1:8801'] }")
-    if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is ${timeoutMs}: it must be above 0`)
+    this.#limits = new TimeLimits(timeoutMs)
     checkOptions(
       options,
       'nodes',
@@ -98,7 +99,6 @@ export class HttpCaller {
     this.#send = transportFor(tls)
     const hasTls = (tls.ca ?? tls.cert) !== undefined
     this.#scheme = hasTls ? 'https' : 'http'
-    this.#timeoutMs = timeoutMs
     this.#moreNodes = moreNodes
     const given = nodes.map((node) => baseUrl(node, this.#scheme))
     this.#table = new NodeTable(given, routingModeOf(options), {
@@ -145,7 +145,7 @@ export class HttpCaller {
 
   /** Sends a call to one node after another, until one accepts it, the call must not be repeated, or its time is up. */
   async #failOver(original: Call): Promise<Answer> {
-    const deadlineMs = performance.now() + this.#timeLimitOf(original)
+    const deadlineMs = performance.now() + this.#limits.ofCall(original)
     const route = new Route(this.#table, original.key)
     let refusedKeys = 0
     for (let call = original; ; call = call.remainder?.() ?? call) {
@@ -206,12 +206,6 @@ export class HttpCaller {
         error = thrown
       }
     }
-  }
-
-  /** Returns the time limit of a call. It outlasts the server's timeout, so that the server's error reaches the caller. */
-  #timeLimitOf({ serverTimeoutMs }: Call): number {
-    if (serverTimeoutMs === undefined) return this.#timeoutMs
-    return Math.max(this.#timeoutMs, serverTimeoutMs + graceMs)
   }
 
   /** Moves the route to its next node after an error. Throws if no other node can or may get the call. */
@@ -307,11 +301,10 @@ export class HttpCaller {
   }: CallAttempt): Promise<Answer> {
     const { signal } = call
     if (signal?.aborted) throw AnnealClientError.aborted(node, false, signal.reason)
-    // The time limit must not abort a stream after its headers, so it reaches the request through a removable listener.
-    const limit = AbortSignal.timeout(Math.max(1, Math.ceil(deadlineMs - performance.now())))
     const attempt = new AbortController()
     const giveUp = () => attempt.abort(new DOMException('no answer in time', 'TimeoutError'))
-    limit.addEventListener('abort', giveUp)
+    // The time limit must not abort a stream after its headers, so it is stopped when the request has resolved.
+    const timer = new RequestTimer(deadlineMs, giveUp)
     const stopWatching = mayLeaveSilentNode ? this.#silence.watch(node, giveUp) : null
     const timeout = attempt.signal
     try {
@@ -321,6 +314,9 @@ export class HttpCaller {
         body: call.body,
         isStream: call.isStream,
         isBackground: call.isBackground,
+        onLength: (bytes) => {
+          timer.addedMs = this.#limits.transferMs(bytes)
+        },
         signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout])
       })
       const answer = new Answer(node, response)
@@ -329,9 +325,10 @@ export class HttpCaller {
       return answer
     } catch (thrown) {
       if (signal?.aborted) throw AnnealClientError.aborted(node, true, signal.reason)
-      throw AnnealClientError.unreachable(node, thrown)
+      if (!timer.hasEnded) throw AnnealClientError.unreachable(node, thrown)
+      throw AnnealClientError.outOfTime(node, this.#limits.ofCall(call) + timer.addedMs, thrown)
     } finally {
-      limit.removeEventListener('abort', giveUp)
+      timer.stop()
       stopWatching?.()
     }
   }

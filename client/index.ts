@@ -12,8 +12,10 @@ export type {
   ConsistentBucket,
   CrdtBucket,
   Entry,
+  EntryPage,
   ListEntriesOptions,
   LwwBucket,
+  PageOptions,
   ResolvedEntry,
   RevisedEntry,
   SiblingsBucket,
@@ -24,6 +26,7 @@ export type {
 } from './buckets.ts'
 export { AnnealClient } from './client.ts'
 export { AnnealClientError, type ErrorCode, hasCode, type Problem } from './client-error.ts'
+export type { DeletedKeys, DeletePrefixOptions } from './delete-prefix.ts'
 export type { EditOptions } from './edit.ts'
 export type * from './gen/admin-types.ts'
 export type { AnnealClientOptions } from './http-caller.ts'

@@ -28,10 +28,10 @@ export const kinds = {
 /** An option has the same kind in every method that takes it. The server checks the ranges. */
 const optionKinds: readonly (readonly [string, Kind])[] = [
   ['sloppy keepTtl reverse values state initial autoRenew autoBatch snapshot', kinds.flag],
-  ['local all force verify redis', kinds.flag],
+  ['local all force verify redis details onlySeen', kinds.flag],
   ['prefix start end cursor since contentType holder sibling ifRange bucketType', kinds.text],
   ['timeoutMs retryForMs ttlSeconds ttlSecondsIfNew waitSeconds seconds limit', kinds.amount],
-  ['onRetry onInvalid moreNodes resolve', kinds.function],
+  ['onRetry onInvalid onProgress moreNodes resolve', kinds.function],
   ['context', kinds.textOrNull],
   ['command', kinds.array],
   ['settings tls', kinds.object],

@@ -5,13 +5,22 @@ import type {
   BatchResult,
   GetResult,
   HeadResult,
+  KeyDetails,
   ListedItem,
+  ListResult,
   MissingResult,
   RangeResult,
   Sibling,
   WriteResult
 } from './types.ts'
-import { revisionField, type SiblingJson, siblingOf, valueInfo, withDecoders } from './values.ts'
+import {
+  revisionField,
+  type SiblingJson,
+  siblingOf,
+  valueInfo,
+  valueInfoOfJson,
+  withDecoders
+} from './values.ts'
 
 type ItemJson = SiblingJson & {
   readonly key: string
@@ -23,6 +32,24 @@ export interface PageJson {
   readonly keys: readonly string[]
   readonly cursor?: string | null
   readonly items?: readonly ItemJson[]
+  readonly details?: readonly DetailsJson[]
+}
+
+type DetailsJson = Omit<SiblingJson, 'value'> &
+  Pick<KeyDetails, 'key' | 'size' | 'siblings'> & { readonly context: string | null }
+
+export function listResultOf({ keys, cursor = null, items, details }: PageJson): ListResult {
+  return {
+    keys,
+    cursor,
+    ...(items && { items: items.map(itemOf) }),
+    ...(details && { details: details.map(detailsOf) })
+  }
+}
+
+function detailsOf(json: DetailsJson): KeyDetails {
+  const { key, size, siblings, context } = json
+  return { key, size, siblings, context: context ?? '', ...valueInfoOfJson(json) }
 }
 
 export function itemOf(item: ItemJson): ListedItem {
@@ -35,18 +62,25 @@ export function itemOf(item: ItemJson): ListedItem {
 }
 
 export function getResultOf(answer: Answer): GetResult {
-  const head = headResultOf(answer)
-  if (head.kind === 'missing') return head
-  if (head.kind === 'value') return withDecoders({ ...head, value: answer.body })
+  if (answer.status === 404) return missingResultOf(answer)
+  const context = contextOf(answer)
+  if (answer.status !== 300)
+    return withDecoders({
+      kind: 'value',
+      context,
+      ...valueInfo(answer.headers),
+      value: answer.body
+    })
   const { siblings } = answer.json<{ readonly siblings: readonly SiblingJson[] }>('siblings')
-  return { ...head, siblings: siblings.map(siblingOf) }
+  return { kind: 'siblings', context, siblings: siblings.map(siblingOf) }
 }
 
 export function headResultOf(answer: Answer): HeadResult {
   if (answer.status === 404) return missingResultOf(answer)
   const context = contextOf(answer)
   if (answer.status === 300) return { kind: 'siblings', context }
-  return { kind: 'value', context, ...valueInfo(answer.headers) }
+  const size = Number(answer.headers.get('content-length'))
+  return { kind: 'value', context, size, ...valueInfo(answer.headers) }
 }
 
 export function rangeResultOf(answer: Answer): RangeResult {

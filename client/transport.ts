@@ -13,6 +13,8 @@ interface HttpRequest {
   readonly isStream?: boolean | undefined
   /** Whether the process may exit while the request is open. */
   readonly isBackground?: boolean | undefined
+  /** Is called with the announced length of the response's body, before that is read. */
+  readonly onLength?: (bytes: number) => void
 }
 
 export interface HttpResponse {
@@ -54,6 +56,7 @@ async function sendWithFetch(url: string, request: HttpRequest = {}): Promise<Ht
     cache: 'no-store'
   })
   const head = { status: response.status, headers: new Map(response.headers) }
+  request.onLength?.(Number(head.headers.get('content-length') ?? 0))
   if (request.isStream && head.status === 200 && response.body !== null) {
     return { ...head, body: new Uint8Array(), chunks: chunksOf(response.body) }
   }
@@ -81,6 +84,7 @@ async function sendWithNode(url: string, request: HttpRequest, httpsAgent: objec
       .end(body)
   )
   const received = Object.entries(incoming.headersDistinct)
+  request.onLength?.(Number(incoming.headersDistinct['content-length']?.[0] ?? 0))
   const isStream = request.isStream && incoming.statusCode === 200
   return {
     status: incoming.statusCode,

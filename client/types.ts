@@ -40,9 +40,9 @@ export type GetResult =
   | { readonly kind: 'siblings'; readonly siblings: readonly Sibling[]; readonly context: string }
   | MissingResult
 
-/** The result of `head`. It is like GetResult, without the values. */
+/** The result of `head`. It is like GetResult, with the `size` in bytes in the place of the value. */
 export type HeadResult =
-  | ({ readonly kind: 'value'; readonly context: string } & ValueInfo)
+  | ({ readonly kind: 'value'; readonly context: string; readonly size: number } & ValueInfo)
   | { readonly kind: 'siblings'; readonly context: string }
   | MissingResult
 
@@ -171,7 +171,10 @@ export type BatchOperation =
     })
   | (WriteOperation<'patch'> & { readonly ops: readonly PatchOperation[] })
   | (WriteOperation<'put'> & Pick<NewSibling, 'value' | 'contentType'>)
-  | Omit<WriteOperation<'delete'>, 'ttl'>
+  | (Omit<WriteOperation<'delete'>, 'ttl'> & {
+      /** With a `context`: an `lww` or `crdt` bucket refuses the delete with 412 if the key has changed since. */
+      readonly onlySeen?: boolean | undefined
+    })
   | (Omit<WriteOperation<'increment' | 'touch'>, 'context'> & {
       /** The amount that an increment adds. Its result has the new number as its value. */
       readonly by?: number | bigint | undefined
@@ -191,7 +194,7 @@ export interface SetOperation extends KeyOperation<'set'> {
 
 /** One value of a `set` operation. A `Sibling` from a read can be passed unchanged. */
 export interface NewSibling extends Pick<PutOptions, 'contentType' | 'meta'> {
-  readonly value: Uint8Array | string
+  readonly value: Uint8Array | ArrayBuffer | string
   /** The time of expiry in ISO 8601, or null for never. Default: the bucket's `ttl`. */
   readonly expires?: string | null | undefined
   /** The time of the original write in ISO 8601. An `lww` bucket stores only the latest sibling. */
@@ -259,7 +262,7 @@ export interface RangeOfKeys extends Omit<ReadOptions, 'context'> {
   readonly end?: string | undefined
   /** Begins with the greatest key. */
   readonly reverse?: boolean | undefined
-  /** The most keys to return. For `list` it limits one page, and for `keys` and `items` all pages together. */
+  /** The most keys to return. For `list` it limits one page, and for `keys`, `items` and `details` all pages together. */
   readonly limit?: number | undefined
 }
 
@@ -269,6 +272,18 @@ export interface ListOptions extends RangeOfKeys {
   readonly values?: boolean | undefined
   /** With `values`, returns a document as its state, which a `set` operation accepts. */
   readonly state?: boolean | undefined
+  /** Also returns what `head` tells about each key, in `details`. It excludes `values`. */
+  readonly details?: boolean | undefined
+}
+
+/** A listed key without its values. Siblings have the attributes of the latest one, and the expiry of the one that lives longest. */
+export interface KeyDetails extends ValueInfo {
+  readonly key: string
+  readonly context: string
+  /** The bytes of all siblings. Null for a document whose stored state has more than 4 KiB. */
+  readonly size: number | null
+  /** The number of values, which is above 1 after concurrent writes. */
+  readonly siblings: number
 }
 
 /** A listed key with its values. It has more than one after concurrent writes. */
@@ -283,6 +298,8 @@ export interface ListResult {
   readonly keys: readonly string[]
   /** The keys with their values. It is present only with the option `values`. */
   readonly items?: readonly ListedItem[]
+  /** It is present only with the option `details`. */
+  readonly details?: readonly KeyDetails[]
   /** Pass this to get the next page; null after the last page. */
   readonly cursor: string | null
 }

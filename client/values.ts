@@ -3,14 +3,17 @@ import type { HeaderMap } from './transport.ts'
 import type { Revised, Sibling, Value, ValueInfo } from './types.ts'
 
 /** Encodes text as UTF-8 and returns bytes unchanged. Throws AnnealClientError for other types. */
-export function bytesOf(value: Uint8Array | string): Uint8Array {
+export function bytesOf(value: Uint8Array | ArrayBuffer | string): Uint8Array {
   if (typeof value === 'string') {
     if (value.isWellFormed()) return new TextEncoder().encode(value)
     throw AnnealClientError.misused('UTF-8 cannot encode a text with a lone surrogate: pass bytes')
   }
   if (value instanceof Uint8Array) return value
+  if (value instanceof ArrayBuffer) return new Uint8Array(value)
   // JavaScript callers have no type checks.
-  throw AnnealClientError.misused(`a value is a string or a Uint8Array, not ${kindOf(value)}`)
+  throw AnnealClientError.misused(
+    `a value is a string, a Uint8Array or an ArrayBuffer, or for put also a Blob, not ${kindOf(value)}`
+  )
 }
 
 /** Names the type or the class of a wrong argument. It shows no text, which may be a secret. */
@@ -100,15 +103,18 @@ export interface SiblingJson {
 }
 
 export function siblingOf(sibling: SiblingJson): Sibling {
-  return withDecoders({
-    value: fromBase64(sibling.value),
-    contentType: sibling.contentType ?? 'application/octet-stream',
-    meta: new Map(Object.entries(sibling.meta ?? {})),
-    etag: unquoted(sibling.etag),
-    ...revisionField(sibling.revision),
-    lastModified: isoDate(sibling.lastModified),
-    expires: isoDate(sibling.expires ?? '') || null
-  })
+  return withDecoders({ value: fromBase64(sibling.value), ...valueInfoOfJson(sibling) })
+}
+
+export function valueInfoOfJson(json: Omit<SiblingJson, 'value'>): ValueInfo {
+  return {
+    contentType: json.contentType ?? 'application/octet-stream',
+    meta: new Map(Object.entries(json.meta ?? {})),
+    etag: unquoted(json.etag),
+    ...revisionField(json.revision),
+    lastModified: isoDate(json.lastModified),
+    expires: isoDate(json.expires ?? '') || null
+  }
 }
 
 function unquoted(etag = ''): string {

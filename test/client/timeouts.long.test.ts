@@ -26,3 +26,25 @@ test('one timeout covers a read across all nodes', async (t) => {
   const client = new AnnealClient({ nodes: [silent[0]?.url ?? '', good.url], timeoutMs: 4000 })
   assert.equal((await client.get('b', 'k')).kind, 'value')
 })
+
+test('the default time limit grows with a value that is sent or received', async (t) => {
+  const value = 'x'.repeat(100_000)
+  const slow = await startFakeNode(t, ({ method }, response) => {
+    const headers = { 'causal-context': 'c', 'content-length': value.length }
+    if (method === 'GET') response.writeHead(200, headers).flushHeaders()
+    const end = () => (method === 'GET' ? response : response.writeHead(200, headers)).end(value)
+    setTimeout(end, 11_000)
+  })
+  const client = new AnnealClient({ nodes: [slow.url], ringAware: false, autoBatch: false })
+  const chosen = new AnnealClient({ nodes: [slow.url], ringAware: false, timeoutMs: 500 })
+  const [, read, small, limited] = await Promise.all([
+    client.put('b', 'k', value),
+    client.get('b', 'k'),
+    failureOf(client.put('b', 'k', 'v')),
+    failureOf(chosen.put('b', 'k', value))
+  ])
+  assert.equal(read.kind === 'value' && read.text(), value)
+  assert.match(small.message, /time limit of 10000 ms.*timeoutMs/)
+  assert.match(limited.message, /time limit of 500 ms/)
+  assert.ok(limited.mayBeApplied)
+})

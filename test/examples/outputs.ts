@@ -12,6 +12,8 @@ export const outputs: Readonly<Record<string, RegExp>> = {
   'merging-cart': /^the cart has \{ tea: 3 \}\n$/,
   'sibling-cart': /^the cart has \[ 'jam', 'tea' \]\n$/,
   'last-orders': /^the last three orders: jam, bread, tea\n$/,
+  attachments:
+    /^c.png 50000 image\/png, b.png 50000 image\/png\na.png 50000 image\/png\n3 files of ada were deleted\nadam still has 1\n$/,
   'feature-flags': /^(new-checkout is off\n)+new-checkout is on\n$/,
   'drop-tenant': /^the tenant has 50 keys\nafter the drop it has 0\n$/
 }
