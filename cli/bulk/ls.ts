@@ -1,21 +1,29 @@
-import type { ListOptions } from '../../client/index.ts'
+import type { KeyDetails, ListOptions } from '../../client/index.ts'
+import { showSize } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
-import { joinLines, printable } from '../common/format.ts'
+import { joinLines, printable, showCount, showIsoTime } from '../common/format.ts'
 import { quorumOption, wholeNumber } from '../common/options.ts'
-import { notify, showJson } from '../common/terminal.ts'
+import { forStdout, notify, showJson, type Terminal, tabbedLine } from '../common/terminal.ts'
 import { pagesOfKeys } from './retry.ts'
 
+interface LsOptions extends ListOptions {
+  readonly long?: boolean
+}
+
+/** The columns of `--long` on a terminal, with their widths. Pages are printed as they arrive, so the widths are fixed. */
+const columns = { size: 9, modified: 20, expires: 20, siblings: 8, etag: 19, type: 24, key: 0 }
 const pageKeysMax = 5000
 
 export function registerLs(program: CliCommand): void {
   addCommand(program, 'ls', {
     summary: 'list the keys of a bucket',
     details:
-      'The keys are sorted in byte order. --start and --end keep their meaning with --reverse.',
+      'The keys are sorted in byte order. --start and --end keep their meaning with --reverse. In a pipe, only control characters are escaped, and --long has these fields with tabs between them: bytes, time of the write, expiry, siblings, ETag, content type and key. --json has every name unchanged, and the metadata too.',
     examples: [
       'ls users',
       'ls orders --prefix ada/ --reverse --limit 20',
-      'ls users --start a --end n'
+      'ls users --start a --end n',
+      'ls attachments --prefix ada/ --long'
     ]
   })
     .argument('<bucket>', 'the bucket name')
@@ -24,34 +32,74 @@ export function registerLs(program: CliCommand): void {
     .option('--end <key>', 'only keys before this one')
     .option('--reverse', 'begin with the greatest key')
     .option('--limit <count>', 'at most this many keys', wholeNumber(1, 1e9))
+    .option('-l, --long', 'also show the size, the times, the siblings, the ETag and the type')
     .addOption(quorumOption('r'))
-    .clusterAction(list)
+    .clusterAction(listKeys)
 }
 
-async function list({ client, options, terminal }: Invocation<ListOptions>, bucket: string) {
-  const { prefix, start, end, reverse, r, limit = Infinity } = options
+export async function listKeys(
+  { client, options, terminal }: Invocation<LsOptions>,
+  bucket: string
+): Promise<void> {
+  const { prefix, start, end, reverse, r, long, json, limit = Infinity } = options
   // A document is printed only when it is complete.
-  const pages: (readonly string[])[] = []
-  let found = 0
+  const pages: { keys: readonly string[]; details: readonly KeyDetails[] }[] = []
+  let [found, escaped] = [0, 0]
   // One key beyond the limit shows whether there are more.
-  for await (const { keys: page } of pagesOfKeys(client, bucket, {
+  const range = {
     prefix,
     start,
     end,
     reverse,
     r,
+    details: long,
     limit: Math.min(limit + 1, pageKeysMax)
-  })) {
-    const keys = page.slice(0, limit - found)
-    found += page.length
-    if (options.json) pages.push(keys)
-    else await terminal.out(joinLines(keys.map(printable)))
+  }
+  for await (const page of pagesOfKeys(client, bucket, range)) {
+    const keys = page.keys.slice(0, limit - found)
+    const details = page.details?.slice(0, keys.length) ?? []
+    if (json) pages.push({ keys, details })
+    else {
+      const names = keys.map((key) => forStdout(terminal, key))
+      escaped += names.filter((name, i) => name !== keys[i]).length
+      const hasHead = long && terminal.isInteractive && found === 0 && keys.length > 0
+      if (hasHead) await terminal.out(joinLines([aligned(Object.keys(columns))]))
+      await terminal.out(joinLines(long ? details.map((one) => longLine(terminal, one)) : names))
+    }
+    found += page.keys.length
     if (found > limit || terminal.isOutClosed()) break
   }
   const more = found > limit
-  if (options.json) return terminal.out(showJson({ bucket, keys: pages.flat(), more }))
+  if (json) {
+    const keys = pages.flatMap((page) => page.keys)
+    const details = long ? pages.flatMap((page) => page.details.map(documentOf)) : undefined
+    return terminal.out(showJson({ bucket, keys, details, more }))
+  }
+  if (escaped > 0 && !terminal.isInteractive)
+    notify(
+      terminal,
+      `control characters were escaped in ${showCount(escaped, 'key')}; --json has the exact names`
+    )
   if (more) notify(terminal, `there are more keys than --limit ${limit}`)
   const which =
     (prefix ? ` that start with ${prefix}` : '') + (start || end ? ' in that range' : '')
   if (found === 0) notify(terminal, `${bucket} has no keys${which}`)
+}
+
+function longLine(terminal: Terminal, details: KeyDetails): string {
+  const { key, size, lastModified, expires, siblings, etag, contentType } = details
+  const times = [showIsoTime(lastModified), expires === null ? 'never' : showIsoTime(expires)]
+  const fields = [...times, String(siblings), etag, contentType]
+  if (terminal.isInteractive)
+    return aligned([size === null ? '-' : showSize(size), ...fields, key].map(printable))
+  return `${tabbedLine(terminal, [String(size ?? '-'), ...fields])}\t${forStdout(terminal, key)}`
+}
+
+function aligned(cells: readonly string[]): string {
+  const widths = Object.values(columns)
+  return cells.map((cell, i) => cell.padEnd(widths[i] ?? 0)).join('  ')
+}
+
+function documentOf(details: KeyDetails): object {
+  return { ...details, meta: Object.fromEntries(details.meta) }
 }

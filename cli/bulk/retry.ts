@@ -46,7 +46,7 @@ export function firstCall<T>(call: () => Promise<T>): Promise<T> {
 
 /** Converts the failure of one operation of a batch. */
 export function batchErrorOf(result: BatchResult, client: AnnealClient): AnnealClientError {
-  return AnnealClientError.fromAnswer(client.nodes[0] ?? '', result.status, JSON.stringify(result))
+  return AnnealClientError.fromResult(client.nodes[0] ?? '', result)
 }
 
 /**

@@ -1,12 +1,23 @@
 import { stripVTControlCharacters } from 'node:util'
 import { isoTime } from '../../core/wording.ts'
 
+/** The joiners within Persian words and emoji, and the tags of a flag such as that of Scotland. They change what a reader sees. */
+const visibleJoiners =
+  /(?<=[^\p{ASCII}\p{C}])[\u200c\u200d](?=[^\p{ASCII}\p{C}])|\u{1f3f4}[\u{e0061}-\u{e007a}]+\u{e007f}/u
+const unprintable = new RegExp(`(${visibleJoiners.source})|[\\p{C}\\p{Zl}\\p{Zp}]`, 'gu')
+
 /** Escapes control and invisible characters, so that untrusted text cannot move the cursor or forge a line. */
 export function printable(text: string): string {
-  return text.replaceAll(
-    /[\p{C}\p{Zl}\p{Zp}]/gu,
-    (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`
-  )
+  return text.replaceAll(unprintable, (found, joiner?: string) => joiner ?? escaped(found))
+}
+
+/** Returns a text for a program to read. It escapes only control characters other than the tab, and what is not Unicode. */
+export function pipeable(text: string): string {
+  return text.replaceAll(/(?!\t)[\p{Cc}\p{Cs}]/gu, escaped)
+}
+
+function escaped(character: string): string {
+  return `\\u{${character.codePointAt(0)?.toString(16)}}`
 }
 
 /** Aligns cells in columns. Cells may contain colour codes. */

@@ -1,5 +1,5 @@
 import { styleText } from 'node:util'
-import { printable } from './format.ts'
+import { pipeable, printable } from './format.ts'
 
 /** The environment and the standard streams of a command. Tests pass a fake. */
 export interface Terminal {
@@ -72,6 +72,16 @@ export function isStyled({ isInteractive, env }: Terminal): boolean {
 export function painter(terminal: Terminal): Paint {
   return (tone, text) =>
     isStyled(terminal) ? styleText(colors[tone], text, { validateStream: false }) : text
+}
+
+/** Prepares a name or a value for stdout. A pipe gets the invisible characters too, or it would get the name of another key. */
+export function forStdout({ isInteractive }: Terminal, text: string): string {
+  return isInteractive ? printable(text) : pipeable(text)
+}
+
+/** Joins fields with tabs, and escapes the tabs within them. */
+export function tabbedLine(terminal: Terminal, fields: readonly string[]): string {
+  return fields.map((field) => forStdout(terminal, field).replaceAll('\t', '\\u{9}')).join('\t')
 }
 
 export function showJson(document: unknown): string {

@@ -1,8 +1,8 @@
 import type { PatchOperation, Quorum } from '../../client/index.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
-import { printable } from '../common/format.ts'
 import { quorumOption, ttlOption } from '../common/options.ts'
+import { forStdout } from '../common/terminal.ts'
 import { readValue } from './read-value.ts'
 
 interface PatchFlags {
@@ -32,7 +32,7 @@ export function registerPatch(program: CliCommand): void {
       const result = await client.patch(bucket, key, ops, { context, ttlSeconds, w })
       await print(
         { bucket, key, ...result },
-        () => `${printable(JSON.stringify(result.document))}\n`
+        () => `${forStdout(terminal, JSON.stringify(result.document))}\n`
       )
     })
 }

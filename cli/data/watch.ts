@@ -1,7 +1,6 @@
 import type { WatchEvent, WatchOptions } from '../../client/index.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
-import { printable } from '../common/format.ts'
-import { notify } from '../common/terminal.ts'
+import { notify, type Terminal, tabbedLine } from '../common/terminal.ts'
 import { valueDocument } from './value-document.ts'
 
 export function registerWatch(program: CliCommand): void {
@@ -24,16 +23,18 @@ export function registerWatch(program: CliCommand): void {
         notify(terminal, `${error.message}; reconnecting`)
       }
       for await (const event of client.watch(bucket, { prefix, values, initial, since, onRetry })) {
-        await terminal.out(`${options.json ? JSON.stringify(documentOf(event)) : lineOf(event)}\n`)
+        await terminal.out(
+          `${options.json ? JSON.stringify(documentOf(event)) : lineOf(terminal, event)}\n`
+        )
         if (terminal.isOutClosed()) break
       }
     })
 }
 
-function lineOf(event: WatchEvent): string {
+function lineOf(terminal: Terminal, event: WatchEvent): string {
   if (event.type === 'synced') return event.type
   const values = event.type === 'put' ? event.siblings.map(({ value }) => textOf(value)) : []
-  return [event.type, event.key, ...values].map(printable).join('\t')
+  return tabbedLine(terminal, [event.type, event.key, ...values])
 }
 
 function textOf(value: Uint8Array): string {
