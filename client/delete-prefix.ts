@@ -48,7 +48,9 @@ export async function deletePrefix(
 ): Promise<DeletedKeys> {
   checkArgument('the prefix', prefix, kinds.text)
   if (prefix === '')
-    throw AnnealClientError.misused('the prefix is empty: to delete all keys, drop the bucket')
+    throw AnnealClientError.misused(
+      'the prefix is empty: name one, or drop the bucket, which deletes all its keys'
+    )
   checkOptions(options, ...callOptions, 'r', 'w', 'onProgress')
   const { onProgress, w, ...reading } = options
   let total: DeletedKeys = { deleted: 0, spared: 0 }

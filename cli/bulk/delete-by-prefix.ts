@@ -3,7 +3,7 @@ import type { Invocation } from '../common/command.ts'
 import { printable, showCount } from '../common/format.ts'
 import { requireConfirmation } from '../common/require-confirmation.ts'
 import { clearLine, notify } from '../common/terminal.ts'
-import { listKeys } from './ls.ts'
+import { printKeys } from './ls.ts'
 import { firstCall } from './retry.ts'
 
 export interface DeletePrefixFlags {
@@ -26,7 +26,7 @@ export async function deleteByPrefix(
   const { client, options, terminal, print } = invocation
   const { dryRun, yes, r, w, json } = options
   if (dryRun) {
-    await listKeys(invocation, bucket)
+    await printKeys(invocation, bucket)
     if (!json) notify(terminal, 'this was a dry run: nothing was deleted')
     return
   }

@@ -34,10 +34,10 @@ export function registerLs(program: CliCommand): void {
     .option('--limit <count>', 'at most this many keys', wholeNumber(1, 1e9))
     .option('-l, --long', 'also show the size, the times, the siblings, the ETag and the type')
     .addOption(quorumOption('r'))
-    .clusterAction(listKeys)
+    .clusterAction(printKeys)
 }
 
-export async function listKeys(
+export async function printKeys(
   { client, options, terminal }: Invocation<LsOptions>,
   bucket: string
 ): Promise<void> {

@@ -126,7 +126,7 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
   const strange: unknown[] = [undefined, null, 1, { a: 1 }, ['a'], new ArrayBuffer(3)]
   for (const value of strange as string[]) {
     const refused = await failureOf(client.put('b', 'k', value))
-    assert.match(refused.message, /a value is a string or a Uint8Array/)
+    assert.match(refused.message, /a value is a string, a Uint8Array or an ArrayBuffer/)
     assert.deepEqual([refused.code, refused.sent], ['bad_parameter', false])
     const batch = client.batch([{ op: 'put', bucket: 'b', key: 'k', value }])
     assert.equal((await failureOf(batch)).code, 'bad_parameter')

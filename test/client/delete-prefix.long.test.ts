@@ -6,7 +6,8 @@ import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 
 for (const type of ['siblings', 'lww', 'consistent'] as const) {
   test(`a delete of 20,000 ${type} keys ends although its node is killed, and spares a later write`, async (t) => {
-    const cluster = await ClusterProcess.start()
+    // With the harness's long timeout, a page of tombstones could outlast the client's limit.
+    const cluster = await ClusterProcess.start({ set: ['http.defaultTimeoutMs=5000'] })
     t.after(() => cluster.stop())
     const client = new AnnealClient({ nodes: cluster.urls })
     await client.setBucket('b', { type })

@@ -1,4 +1,3 @@
-import { expiryOf } from '../../../storage/versions/lifetime.ts'
 import { valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import type { KeyView } from '../../data/data-request.ts'
 import { attributesOf } from './value-formats.ts'
@@ -10,7 +9,8 @@ import { attributesOf } from './value-formats.ts'
 export function keyDetails(key: string, view: KeyView, storedBytes: number): Buffer[] {
   const { siblings, etag, context } = view
   const latest = siblings.reduce((a, b) => (b.timeMs > a.timeMs ? b : a))
-  const { expiresAtMs } = siblings.reduce((a, b) => (expiryOf(b) > expiryOf(a) ? b : a))
+  const expiries = siblings.map((one) => one.expiresAtMs)
+  const expiresAtMs = expiries.includes(0) ? 0 : Math.max(...expiries)
   // A document is shown without a value if its state is too large to load. Any other header has an empty value.
   const size = latest.value === null ? null : valueBytesOf(siblings) || storedBytes
   const attributes = attributesOf({ ...latest, expiresAtMs })

@@ -98,6 +98,11 @@ function withOneTtl(target: string, body: string): string {
   return /[?&]ttl=/.test(target) ? JSON.stringify({ ...JSON.parse(body), ttl: undefined }) : body
 }
 
+/** A listing takes `values` or `details`, which no schema can express. */
+function withOneContent(target: string): string {
+  return /[?&]values=true/.test(target) ? target.replace(/\bdetails=true/, 'details=false') : target
+}
+
 /** A checksum must be that of the body, which no schema can express. */
 function withTrueChecksums(headers: Record<string, string>, body: string) {
   const md5 = createHash('md5').update(body).digest('base64')
@@ -119,7 +124,7 @@ test('every request that OpenAPI allows gets a documented response', async () =>
           const patch =
             method === 'patch' && body.body ? { body: withOneTtl(target, body.body) } : {}
           const content = { ...sent, ...patch }
-          const answer = await send(url, method.toUpperCase(), target, {
+          const answer = await send(url, method.toUpperCase(), withOneContent(target), {
             headers: withTrueChecksums(headers, content.body ?? ''),
             ...content
           })
