@@ -52,7 +52,7 @@ function detailsOf(json: DetailsJson): KeyDetails {
   return { key, size, siblings, context: context ?? '', ...valueInfoOfJson(json) }
 }
 
-export function itemOf(item: ItemJson): ListedItem {
+function itemOf(item: ItemJson): ListedItem {
   const [first = item, ...others] = item.siblings ?? []
   return {
     key: item.key,
