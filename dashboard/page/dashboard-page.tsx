@@ -57,7 +57,7 @@ function Dashboard({ token }: { token: Permissions }) {
           <p>Times are in {timeZone}.</p>
           {/* A link cannot carry an access token. */}
           <nav aria-label="For programs" hidden={token.name !== null}>
-            <a href="/metrics">Metrics</a> · <a href="/openapi.json">OpenAPI</a>
+            <a href="metrics">Metrics</a> · <a href="openapi.json">OpenAPI</a>
           </nav>
         </footer>
       </DialogProvider>

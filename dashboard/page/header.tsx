@@ -1,7 +1,7 @@
 import type { Permissions } from '../../client/gen/admin-types.ts'
 import { capitalized } from '../../core/wording.ts'
-import type { ClusterSnapshot } from '../api-types.ts'
-import { accessLevel, isLimitedToBuckets, signOut } from './api/session.ts'
+import type { ClusterSnapshot, NodeJson } from '../api-types.ts'
+import { accessLevel, isLimitedToBuckets, nodeUrl, signOut } from './api/session.ts'
 import { timeText } from './format.ts'
 import type { ConnectionStatus } from './hooks/use-connection.ts'
 import { type ViewName, viewNames } from './hooks/use-route.ts'
@@ -67,7 +67,7 @@ function hasTab(view: ViewName, token: Permissions, snapshot: ClusterSnapshot | 
 export function Brand({ state }: { state?: ClusterSnapshot['state'] | undefined }) {
   return (
     <div class="brand">
-      <img src="/dashboard/icon.svg" width="32" height="32" alt="" />
+      <img src="dashboard/icon.svg" width="32" height="32" alt="" />
       <div>
         <h1>{state?.cluster ?? 'Anneal'}</h1>
         <p>
@@ -86,6 +86,8 @@ export function LostNotice({ snapshot }: { snapshot: ClusterSnapshot | null }) {
   )
   const others = groupByHost(running)
     .flatMap((host) => host.nodes.slice(0, 1))
+    .map((node) => ({ id: node.id, href: dashboardUrlOf(node, snapshot?.state.node ?? '') }))
+    .flatMap(({ id, href }) => (href === null ? [] : { id, href }))
     .slice(0, otherNodesShown)
   return (
     <p id="lost" class="notice">
@@ -93,12 +95,21 @@ export function LostNotice({ snapshot }: { snapshot: ClusterSnapshot | null }) {
         ? 'This node does not answer. The page keeps trying.'
         : `This node does not answer, so the page shows old data, from ${timeText(snapshot.state.at)}. It keeps trying.`}{' '}
       {others.length > 0 && 'Other nodes:'}
-      {others.map(({ id, http }) => (
+      {others.map(({ id, href }) => (
         <>
           {' '}
-          <a href={`${location.protocol}//${http.replace(/^https?:\/\//, '')}/`}>{id}</a>
+          <a href={href}>{id}</a>
         </>
       ))}
     </p>
   )
+}
+
+/**
+ * Returns the URL of another node's dashboard, or null if it is not known. A browser behind a proxy may not reach the nodes at
+ * their own addresses. The supplied proxy gives each node a path that ends with its id.
+ */
+function dashboardUrlOf({ id, http }: NodeJson, connectedId: string): string | null {
+  if (nodeUrl.pathname === '/') return `${nodeUrl.protocol}//${http.replace(/^https?:\/\//, '')}/`
+  return nodeUrl.pathname.endsWith(`/${connectedId}/`) ? `../${id}/` : null
 }

@@ -145,13 +145,15 @@ test('the page and its assets are served with a policy that forbids inline code'
   const policy = page.headers['content-security-policy'] ?? ''
   assert.match(policy, /default-src 'none'/)
   assert.doesNotMatch(policy, /unsafe/)
-  const wanted = [...page.text.matchAll(/(?:src|href)="(\/dashboard\/[^"]+)"/g)].map(([, p]) => p)
+  const wanted = [...page.text.matchAll(/(?:src|href)="(dashboard\/[^"]+)"/g)].map(
+    ([, p]) => `/${p}`
+  )
   assert.ok(wanted.length > 3)
   for (const path of wanted) {
-    const file = await send(url, 'GET', path ?? '')
+    const file = await send(url, 'GET', path)
     assert.equal(file.status, 200, path)
     const headers = { 'If-None-Match': file.headers['etag'] ?? '' }
-    assert.equal((await send(url, 'GET', path ?? '', { headers })).status, 304)
+    assert.equal((await send(url, 'GET', path, { headers })).status, 304)
   }
 })
 

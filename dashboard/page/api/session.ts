@@ -19,10 +19,13 @@ const timeoutMs = 300_000
 /** What the token allows, or the reason for which the node refused it. */
 export type SignInResult = { token: Permissions } | { reason: string }
 
+/** The URL of the node that has served the page. Behind a proxy it has a path, such as `/anneal/n1/`. */
+export const nodeUrl = new URL('.', location.href)
+
 /** The options of a client that calls the page's own node with the token of this tab. */
 export function clientOptions(): AnnealClientOptions {
   const token = sessionStorage.getItem(secretKey)
-  return { nodes: [location.origin], token, timeoutMs, autoBatch: false }
+  return { nodes: [nodeUrl.href], token, timeoutMs, autoBatch: false }
 }
 
 /** Signs in with the stored token, or with none. Without one, a refusal has the reason of the last sign-out. */

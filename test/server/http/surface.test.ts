@@ -277,7 +277,7 @@ test('the dashboard has no inline scripts or styles', async () => {
   const scripts = [...page.text.matchAll(/<script([^>]*)>([^<]*)</g)]
   assert.ok(scripts.length > 0)
   for (const [, attributes, content] of scripts) {
-    assert.match(attributes ?? '', / src="\/dashboard\//)
+    assert.match(attributes ?? '', / src="dashboard\//)
     assert.equal(content, '')
   }
 })
