@@ -8,8 +8,9 @@ import type { ActionToConfirm } from './components/dialogs.tsx'
 import { DataLink } from './components/links.tsx'
 import { DataTable, TableRow } from './components/table.tsx'
 import { EmptyNote, Note, ViewError } from './components/text.tsx'
-import { countText, durationText, printableName } from './format.ts'
+import { countText, durationText } from './format.ts'
 import { type Polling, usePolled } from './hooks/use-polled.ts'
+import { printableName } from './printable-name.ts'
 
 const head = ['Bucket', 'Type', 'Keys', 'Size', 'Time to live', 'Read quorum', 'Write quorum', '']
 

@@ -47,11 +47,3 @@ export function tookText(job: { startedAt: string; finishedAt: string | null }):
 export function shortEtag(etag: string): string {
   return etag.replaceAll('"', '').slice(0, 10)
 }
-
-/** Escapes invisible characters and those that reorder text, which could make one key look like another. */
-export function printableName(name: string): string {
-  return name.replace(
-    /[\p{Cc}\p{Cf}\p{Cs}]/gu,
-    (found) => `\\u{${found.codePointAt(0)?.toString(16)}}`
-  )
-}

@@ -6,6 +6,7 @@ import { timeText } from './format.ts'
 import type { ConnectionStatus } from './hooks/use-connection.ts'
 import { type ViewName, viewNames } from './hooks/use-route.ts'
 import { groupByHost, isClusterMember } from './host-groups.ts'
+import { printableName } from './printable-name.ts'
 
 const statusTexts = { connecting: 'Connecting…', live: 'Live', lost: 'Connection lost' }
 const otherNodesShown = 3
@@ -42,7 +43,7 @@ export function Header({ token, view, status, snapshot }: HeaderProps) {
         <div id="session" class="actions">
           <span id="signed-in-as" class="quiet">
             {token.name} · {token.role}
-            {isLimitedToBuckets(token) && ` · ${token.buckets.join(', ')}`}
+            {isLimitedToBuckets(token) && ` · ${token.buckets.map(printableName).join(', ')}`}
           </span>
           <button type="button" id="sign-out" onClick={() => signOut('')}>
             Sign out

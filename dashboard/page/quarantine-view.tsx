@@ -7,8 +7,9 @@ import type { ActionToConfirm } from './components/dialogs.tsx'
 import { DataLink } from './components/links.tsx'
 import { DataTable, TableRow } from './components/table.tsx'
 import { EmptyNote, Note, Notice, ViewError } from './components/text.tsx'
-import { nodesText, printableName, timeText } from './format.ts'
+import { nodesText, timeText } from './format.ts'
 import { type Polling, usePolled } from './hooks/use-polled.ts'
+import { printableAddress } from './printable-name.ts'
 
 const listedPerMemberMax = 100
 const head = ['Key', 'Value', 'Written', 'Quarantined', 'Came from', 'Kept on', '']
@@ -57,7 +58,7 @@ function VersionRow({ copies }: { copies: QuarantineEntry[] }) {
   const oldest = copies.at(-1)
   if (oldest === undefined) return null
   const { id, node, bucket, key, lastModified } = oldest
-  const version = `the version of "${printableName(`${bucket}/${key}`)}" from ${timeText(lastModified)}`
+  const version = `the version of "${printableAddress({ bucket, key })}" from ${timeText(lastModified)}`
   const dropEverywhere = () => callMembers('DELETE', `quarantine/${id}`, 'not_found')
   const restore: ActionToConfirm = {
     title: 'Restore this version?',

@@ -1,4 +1,4 @@
-import { printableName } from '../format.ts'
+import { printableAddress, printableName } from '../printable-name.ts'
 
 /** Links to the page of a host or a process. */
 export function NodeLink({ name }: { name: string }) {
@@ -8,7 +8,8 @@ export function NodeLink({ name }: { name: string }) {
 /** Links to a bucket or a key. A name that is not UTF-8 gets no link, because a URL would turn it into another name. */
 export function DataLink({ bucket, keyName }: { bucket: string; keyName?: string }) {
   const name = keyName === undefined ? bucket : `${bucket}/${keyName}`
-  const title = printableName(name)
+  const title =
+    keyName === undefined ? printableName(bucket) : printableAddress({ bucket, key: keyName })
   const href = `#data?${new URLSearchParams({ bucket, ...(keyName && { key: keyName }) })}`
   return (
     <a class="name" title={title} {...(name.isWellFormed() && { href })}>

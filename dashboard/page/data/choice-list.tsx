@@ -1,4 +1,4 @@
-import { printableName } from '../format.ts'
+import { printableName } from '../printable-name.ts'
 
 export interface ChoiceListProps {
   id: string

@@ -7,11 +7,10 @@ import { ConfirmButton } from '../components/confirm-button.tsx'
 import { type ActionToConfirm, useDialogs } from '../components/dialogs.tsx'
 import { Mark } from '../components/mark.tsx'
 import { Note, WithCode } from '../components/text.tsx'
-import { printableName } from '../format.ts'
+import { printableAddress } from '../printable-name.ts'
 import { KeyReplicas } from './key-replicas.tsx'
 import {
   deleteSeenValues,
-  type KeyAddress,
   type KeyContent,
   type NewValue,
   replaceSeenValues,
@@ -43,7 +42,7 @@ export function KeyCard({
     <section class="card" id="key" aria-labelledby="key-title" hidden={shown === null}>
       <div class="card-head">
         <h2 id="key-title" tabIndex={-1} ref={title}>
-          {shown ? addressText(shown.name) : 'Key'}
+          {shown ? printableAddress(shown.name) : 'Key'}
         </h2>
         <KeyActions openKey={openKey} />
       </div>
@@ -80,10 +79,6 @@ export function KeyCard({
   )
 }
 
-function addressText({ bucket, key }: KeyAddress): string {
-  return printableName(`${bucket}/${key}`)
-}
-
 /** Whether the page can write the key. A `crdt` bucket takes no PUT, and a bucket of an unknown type may be one. */
 function isWritable({ bucket }: ShownKey): boolean {
   return bucket !== null && bucket?.type !== 'crdt'
@@ -100,7 +95,7 @@ function KeyActions({ openKey: { shown, update, reread } }: { openKey: KeyContro
     const { name, content } = shown
     confirm({
       title: 'Delete this key?',
-      text: `This deletes what is shown of ${addressText(name)} on all replicas. It cannot be undone.`,
+      text: `This deletes what is shown of ${printableAddress(name)} on all replicas. It cannot be undone.`,
       action: 'Delete',
       async run() {
         await deleteSeenValues(name, content)
@@ -232,7 +227,7 @@ function RepairKeyButton({ openKey: { shown, update } }: { openKey: KeyControlle
     if (shown === null) return
     confirm({
       title: 'Repair this key?',
-      text: `This copies all versions of ${addressText(shown.name)} to every reachable replica. No version is lost.`,
+      text: `This copies all versions of ${printableAddress(shown.name)} to every reachable replica. No version is lost.`,
       action: 'Repair',
       async run() {
         update({ inspection: await requestKeyRepair(shown.name) })

@@ -2,8 +2,8 @@ import { useEffect, useState } from 'preact/hooks'
 import { Card } from '../components/card.tsx'
 import { Mark } from '../components/mark.tsx'
 import { Note } from '../components/text.tsx'
-import { printableName } from '../format.ts'
 import { useTabVisible } from '../hooks/use-tab-visible.ts'
+import { printableName } from '../printable-name.ts'
 import { ChoiceList } from './choice-list.tsx'
 import type { KeySelection } from './key-page.ts'
 import type { KeyAddress } from './key-requests.ts'
@@ -34,7 +34,7 @@ export function KeysCard(props: KeysCardProps) {
   const hasPrevious = page !== null && page.start !== ''
   const hasNext = page !== null && page.next !== null
 
-  const heading = `Keys of ${printableName(bucket)}${prefix && ` that start with ${prefix}`}`
+  const heading = `Keys of ${printableName(bucket)}${prefix && ` that start with ${printableName(prefix)}`}`
   const status = (
     <small id="keys-live" role="status">
       {watch !== 'starting' && <Mark {...watchMarks[watch]} />}

@@ -12,6 +12,7 @@ import { showSize } from '../../../core/wording.ts'
 import { DataTable, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
 import { commaList, shortEtag, timeText } from '../format.ts'
+import { printableName } from '../printable-name.ts'
 import { textOfBytes } from './text-of-bytes.ts'
 
 /** One way to show a value. */
@@ -66,7 +67,7 @@ export function ValueView({ stored }: { stored: Sibling }): JSX.Element {
       <Note>{facts}</Note>
       {[...stored.meta].map(([name, text]) => (
         <Note>
-          {name}: {text}
+          {name}: {printableName(text)}
         </Note>
       ))}
     </>
@@ -93,8 +94,11 @@ function collectionForm(contentType: string, bytes: Uint8Array): ValueForm | nul
   const items = parseObject(new TextDecoder().decode(bytes))
   if (!Array.isArray(items)) return null
   const { label, head } = collection
-  const cellOf = (part: unknown) =>
-    (typeof part === 'string' ? part : JSON.stringify(part)).slice(0, cellCharactersShown)
+  const cellOf = (part: unknown) => {
+    const text = typeof part === 'string' ? part : JSON.stringify(part)
+    const start = printableName(text.slice(0, cellCharactersShown))
+    return text.length > cellCharactersShown ? `${start}…` : start
+  }
   try {
     // An item of a set is its member. An item of any other collection is a pair.
     const rows = items

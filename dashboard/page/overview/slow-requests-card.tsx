@@ -3,8 +3,9 @@ import { callNode } from '../api/call-node.ts'
 import { ScrollCard } from '../components/card.tsx'
 import { DataTable, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
-import { commaList, countText, nodesText, printableName, timeText } from '../format.ts'
+import { commaList, countText, nodesText, timeText } from '../format.ts'
 import { type Polling, usePolled } from '../hooks/use-polled.ts'
+import { printableName } from '../printable-name.ts'
 
 export function SlowRequestsCard({ polling }: { polling: Polling }) {
   const { data, error } = usePolled(() => callNode<SlowRequestList>('GET', '/admin/slow'), polling)
@@ -28,7 +29,7 @@ export function SlowRequestsCard({ polling }: { polling: Polling }) {
               timeText(at),
               node,
               operation,
-              printableName(commaList(...buckets)),
+              commaList(...buckets.map(printableName)),
               token ?? '–',
               status,
               `${countText(durationMs)} ms`,

@@ -7,7 +7,7 @@ import { Card } from '../components/card.tsx'
 import { NameInput } from '../components/name-input.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note, ViewError } from '../components/text.tsx'
-import { commaList, countText, percentText, printableName } from '../format.ts'
+import { commaList, countText, percentText } from '../format.ts'
 import { usePolled } from '../hooks/use-polled.ts'
 import {
   colourAt,
@@ -16,6 +16,7 @@ import {
   isClusterMember,
   type NodeGroup
 } from '../host-groups.ts'
+import { printableAddress } from '../printable-name.ts'
 import { TokenRing } from './token-ring.tsx'
 
 type Partitions = RingStatus['partitions']
@@ -74,7 +75,7 @@ export function RingView({
           <ViewError text={lookup.error} />
           <p id="key-place" role="status">
             {found
-              ? `${printableName(`${bucket}/${key}`)} has the token ${found.token}. It lies in partition ${selected}, whose replicas are ${commaList(...replicas)}.`
+              ? `${printableAddress({ bucket, key })} has the token ${found.token}. It lies in partition ${selected}, whose replicas are ${commaList(...replicas)}.`
               : 'A key is hashed to a token. Each partition is an equal range of tokens.'}
           </p>
           <RangeTable partitions={partitions} selected={selected} colours={colours} />
