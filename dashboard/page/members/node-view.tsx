@@ -68,11 +68,19 @@ const outageSubject = /^(?:host |process )?(\S+)(?: of host (\S+))? is down$/
 /** The subject of the alarm of a node that has lost most members. */
 const minoritySubject = /^\S+ cannot reach (.+?)(?:\. |$)/
 
-/** Another node records an outage, so its subject says which node it concerns. */
+/** Whether an event is about a node. Any node may record an alarm, so its subject says which node it concerns. */
 function concerns(event: ClusterSnapshot['history'][number], { name, nodes }: NodeGroup): boolean {
-  const unreached = minoritySubject.exec(event.subject)?.[1]?.split(/, | and /) ?? []
-  if (unreached.includes(name) || nodes.some(({ host }) => unreached.includes(host))) return true
-  const [, down, itsHost] = outageSubject.exec(event.subject) ?? []
-  if (down === undefined) return nodes.some(({ id }) => id === event.node)
-  return name === down || name === itsHost || nodes[0]?.host === down
+  const { kind, subject } = event
+  const isRecorder = nodes.some(({ id }) => id === event.node)
+  if (kind !== 'alarm') return isRecorder
+  const unreached = minoritySubject.exec(subject)?.[1]?.split(/, | and /)
+  if (unreached !== undefined) {
+    const isNamed = unreached.includes(name) || nodes.some(({ host }) => unreached.includes(host))
+    return isNamed || isRecorder
+  }
+  const [, down, itsHost] = outageSubject.exec(subject) ?? []
+  if (down !== undefined) return name === down || name === itsHost || nodes[0]?.host === down
+  if (nodes.some(({ id }) => subject === `${id} is slow`)) return true
+  // Any other alarm names the node that has raised it, unless it is about another node or the whole cluster.
+  return isRecorder && subject.split(' ').some((word) => word === event.node)
 }
