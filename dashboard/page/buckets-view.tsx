@@ -14,6 +14,10 @@ import { printableName } from './printable-name.ts'
 
 const head = ['Bucket', 'Type', 'Keys', 'Size', 'Time to live', 'Read quorum', 'Write quorum', '']
 
+/** What `isEstimate` of a page of buckets means. */
+export const estimateNote =
+  'The list and its counts may be partial, because some partitions cannot be reached or are being counted again.'
+
 export function fetchBucketPage(): Promise<BucketPageJson> {
   return callNode('GET', '/buckets?limit=1000')
 }
@@ -39,7 +43,11 @@ export function BucketsView({
           <DataTable
             isWide
             head={head}
-            emptyText="There are no buckets yet. The first write to a bucket creates it."
+            emptyText={
+              page.isEstimate
+                ? 'No bucket was found.'
+                : 'There are no buckets yet. The first write to a bucket creates it.'
+            }
           >
             {page.buckets.map(({ bucket, type, ttl, r, w, keys, bytes }) => (
               <TableRow
@@ -70,9 +78,7 @@ export function BucketsView({
 }
 
 function noteOn({ buckets, cursor, isEstimate }: BucketPageJson): string {
-  const sizes = isEstimate
-    ? 'The sizes are estimates at the moment.'
-    : 'A size counts one copy of each value.'
+  const sizes = isEstimate ? estimateNote : 'A size counts one copy of each value.'
   return cursor ? `These are the first ${amount(buckets.length, 'bucket')}. ${sizes}` : sizes
 }
 

@@ -31,15 +31,29 @@ export function HealthCard({ snapshot }: { snapshot: ClusterSnapshot | null }) {
   )
 }
 
-function clusterFacts({ nodes, summary }: ClusterSnapshot): Record<string, string | null> {
+function clusterFacts(snapshot: ClusterSnapshot): Record<string, string | null> {
+  const { nodes, summary } = snapshot
   const members = nodes.filter(isClusterMember)
   const running = members.filter(({ state }) => state !== 'down')
   const hosts = groupByHost(members).length
   const sharesHosts = hosts < members.length
+  const { keys } = summary.replicas
+  const onDisk = memberColumns['On disk'](nodes)
+  const haveAllReported = members.every(({ dataBytes }) => dataBytes !== null)
   return {
     'Hosts up': sharesHosts ? `${groupByHost(running).length} of ${hosts}` : null,
     [sharesHosts ? 'Processes up' : 'Nodes up']: `${running.length} of ${members.length}`,
-    Keys: summary.replicas.keys === null ? null : countText(summary.replicas.keys),
-    'On disk': memberColumns['On disk'](nodes)
+    [isEveryPartitionCounted(snapshot) ? 'Keys' : 'Keys (partial count)']:
+      keys === null ? null : countText(keys),
+    [haveAllReported ? 'On disk' : 'On disk (partial)']: onDisk
   }
+}
+
+/** Whether every partition has a complete copy on a node that has reported its keys. */
+function isEveryPartitionCounted({ nodes, map }: ClusterSnapshot): boolean {
+  const reporting = new Set(nodes.filter(({ keys }) => keys !== null).map(({ id }) => id))
+  const counted = map.nodes
+    .filter(({ id }) => reporting.has(id))
+    .flatMap(({ partitions, states }) => partitions.filter((_, i) => states[i] !== 'filling'))
+  return new Set(counted).size === map.partitions
 }

@@ -1,7 +1,7 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
 import { amount, showSize } from '../../../core/wording.ts'
 import type { BucketPageJson, ClusterSnapshot } from '../../api-types.ts'
-import { fetchBucketPage } from '../buckets-view.tsx'
+import { estimateNote, fetchBucketPage } from '../buckets-view.tsx'
 import { Card } from '../components/card.tsx'
 import { Note } from '../components/text.tsx'
 import { type Polling, usePolled } from '../hooks/use-polled.ts'
@@ -111,6 +111,7 @@ function BucketChoices({
 
 function noteOn(page: BucketPageJson | null): string {
   if (page === null) return 'Listing…'
+  if (page.isEstimate) return estimateNote
   if (page.buckets.length === 0) {
     return 'No bucket has a key. Enter a bucket and a key above to write one.'
   }
