@@ -74,7 +74,13 @@ function VersionRow({ copies }: { copies: QuarantineEntry[] }) {
     title: 'Drop this version?',
     text: `This deletes ${version} from the quarantine of every member. It cannot be undone.`,
     action: 'Drop',
-    run: async () => (await dropEverywhere()).failure || 'The version is dropped.'
+    async run() {
+      const { answers, failure } = await dropEverywhere()
+      if (failure !== '') return failure
+      return answers.length > 0
+        ? 'The version is dropped.'
+        : 'The version was no longer in quarantine.'
+    }
   }
   return (
     <TableRow

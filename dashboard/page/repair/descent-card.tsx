@@ -111,6 +111,10 @@ function Descent({ summary, explanation }: { summary: string; explanation: Expla
   const keysOfTree = keys.filter(
     ({ partition, from, to }) => partition === tree?.partition && [from, to].includes(tree.peer)
   )
+  const differing = (name: string) => levels.find(({ level }) => level === name)?.different ?? 0
+  // A root is counted in each pass in which it differs, so fewer trees may be missing.
+  const treesLeftOut = differing('roots') - trees.length
+  const keysLeftOut = differing('rows') - keys.length
   return (
     <>
       <p id="descent-summary" role="status">
@@ -128,6 +132,12 @@ function Descent({ summary, explanation }: { summary: string; explanation: Expla
               </option>
             ))}
           </select>
+          {treesLeftOut > 0 && (
+            <Note>
+              The list has {amount(trees.length, 'tree')}, and leaves out up to{' '}
+              {countText(treesLeftOut)} more whose roots differed.
+            </Note>
+          )}
           <MerkleTree differing={tree} />
         </>
       )}
@@ -155,6 +165,12 @@ function Descent({ summary, explanation }: { summary: string; explanation: Expla
           </DataTable>
         )}
       </div>
+      {keysLeftOut > 0 && (
+        <Note>
+          The keys of {amount(keysLeftOut, 'difference')} are not named, so a tree may have more
+          keys than it shows.
+        </Note>
+      )}
     </>
   )
 }
@@ -166,7 +182,9 @@ function summaryOf(run: RepairRunStatus, explanation: Explanation): string {
   if (run.partitions.total === 0)
     return 'This node shares none of these partitions with a reachable replica. Open the dashboard of one of their replicas.'
   const skipped = run.skipped.length > 0 ? ` Not reached: ${run.skipped.join(', ')}.` : ''
-  return `${run.dryRun ? 'Found' : 'Repaired'} ${findingsOf(run, explanation)}${skipped}`
+  const refused = run.refused > 0 ? ` Not repaired: ${amount(run.refused, 'refused row')}.` : ''
+  const verb = run.dryRun || run.refused > 0 ? 'Found' : 'Repaired'
+  return `${verb} ${findingsOf(run, explanation)}${refused}${skipped}`
 }
 
 function findingsOf(work: RepairRunStatus | NodeSession, { everything }: Explanation): string {

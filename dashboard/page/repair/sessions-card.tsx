@@ -66,7 +66,7 @@ export function SessionsCard({ sessions, failure, nowMs }: SessionsCardProps) {
       </Note>
       <Notice text={failure} />
       <ScrollRegion aria-label={heading}>
-        <DataTable isWide head={head} emptyText="No session has ended yet.">
+        <DataTable isWide head={head} emptyText="No session is known.">
           {rows}
         </DataTable>
       </ScrollRegion>
