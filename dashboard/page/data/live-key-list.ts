@@ -3,6 +3,7 @@ import { AnnealClientError } from '../../../client/client-error.ts'
 import { sleep } from '../../../client/sleep.ts'
 import { messageOf } from '../../../core/errors.ts'
 import { clientOptions } from '../api/session.ts'
+import { retryLoadMs } from '../hooks/use-polled.ts'
 import { fetchKeyPage, type KeySelection, type ShownKeyPage } from './key-page.ts'
 
 export interface KeyListState {
@@ -86,7 +87,9 @@ export class LiveKeyList {
         const page = await fetchKeyPage(this.#selection, start, signal)
         if (!signal.aborted && start === this.#starts.at(-1)) this.#update({ page, error: '' })
       } catch (thrown) {
-        if (!signal.aborted) this.#update({ error: messageOf(thrown) })
+        if (signal.aborted) continue
+        this.#update({ error: messageOf(thrown) })
+        this.#listAfter(retryLoadMs)
       }
     }
     this.#isListing = false
@@ -113,7 +116,7 @@ export class LiveKeyList {
       if (event.type === 'synced') {
         this.#update({ watch: 'live' })
         void this.list()
-      } else this.#listSoon()
+      } else this.#listAfter(listDelayMs)
       const nowMs = performance.now()
       if (nowMs > period.endMs) period = { endMs: nowMs + periodMs, events: 0 }
       if (++period.events > eventsPerPeriodMax) return 'busy'
@@ -122,11 +125,11 @@ export class LiveKeyList {
   }
 
   /** One listing covers all the changes of a moment. */
-  #listSoon(): void {
+  #listAfter(delayMs: number): void {
     this.#listTimer ??= setTimeout(() => {
       this.#listTimer = undefined
       void this.list()
-    }, listDelayMs)
+    }, delayMs)
   }
 
   #update(change: Partial<KeyListState>): void {

@@ -11,6 +11,9 @@ export interface Polling {
   readonly reloadOn?: unknown
 }
 
+/** A load that has failed is repeated after this time, so that its error ends soon after the outage. */
+export const retryLoadMs = 3000
+
 /**
  * Loads data that the events do not carry, at intervals and while the tab is visible. It also loads
  * after a dialog has closed, because the action may have changed the data.
@@ -36,10 +39,11 @@ export function usePolled<T>(
         if (signal.aborted) return
         setData(loaded)
         setError('')
+        await sleep(latest.current.intervalMs)
       } catch (thrown) {
         if (!signal.aborted) setError(messageOf(thrown))
+        await sleep(retryLoadMs)
       }
-      await sleep(latest.current.intervalMs)
     }
   }
 

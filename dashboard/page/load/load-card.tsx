@@ -79,7 +79,7 @@ const machinePlots: PlotKind[] = [
 
 export function LoadCard({ name, nodes, nowMs, isShown }: LoadCardProps) {
   const [rangeSeconds, setRangeSeconds] = useState(chosenSeconds)
-  const { data: history } = usePolled<LoadHistory>(
+  const { data: history, error } = usePolled<LoadHistory>(
     (previous) => fetchLoadHistory({ name, nodes, nowMs, rangeSeconds }, previous),
     {
       isEnabled: isShown,
@@ -94,7 +94,7 @@ export function LoadCard({ name, nodes, nowMs, isShown }: LoadCardProps) {
     .filter((kind) => kind.isAlwaysShown || hasValues(kind))
   const aside = (
     <>
-      <Note>{history?.note}</Note>
+      <Note>{error || history?.note}</Note>
       <select
         id="range"
         aria-label="Time shown"
