@@ -9,6 +9,7 @@ import { DataBrowser } from './data/data-browser.tsx'
 import { Header, LostNotice } from './header.tsx'
 import { HealthCard, healthMarks } from './health-card.tsx'
 import { useConnection } from './hooks/use-connection.ts'
+import { useFocusKeeper } from './hooks/use-focus-keeper.ts'
 import { type PageRoute, useRoute, type ViewName, viewNames } from './hooks/use-route.ts'
 import { MembersView } from './members/members-view.tsx'
 import { NodeView } from './members/node-view.tsx'
@@ -31,6 +32,7 @@ function Dashboard({ token }: { token: Permissions }) {
   const route = useRoute()
   const { status, snapshot } = useConnection()
   const main = useRef<HTMLElement>(null)
+  useFocusKeeper(main)
 
   useLayoutEffect(() => {
     if (status === 'lost') document.title = 'Connection lost · Anneal'
@@ -42,7 +44,7 @@ function Dashboard({ token }: { token: Permissions }) {
 
   return (
     <div data-access={accessLevel(token)} class={status === 'lost' ? 'stale' : ''}>
-      <DialogProvider>
+      <DialogProvider route={route}>
         {/* A link to a fragment would also change the view. */}
         <button type="button" class="skip" onClick={() => main.current?.focus()}>
           Skip to the content

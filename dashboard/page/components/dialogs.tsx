@@ -1,6 +1,7 @@
 import { type ComponentChildren, createContext, type TargetedSubmitEvent } from 'preact'
 import { useContext, useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { messageOf } from '../../../core/errors.ts'
+import type { PageRoute } from '../hooks/use-route.ts'
 
 /** An action that runs only after the user has confirmed it. */
 export interface ActionToConfirm {
@@ -37,13 +38,30 @@ export function useDialogs(): Dialogs {
   return useContext(DialogContext)
 }
 
-export function DialogProvider({ children }: { children: ComponentChildren }) {
-  const [confirmation, confirm] = useState<ActionToConfirm | null>(null)
+/** A dialog belongs to the route on which the user has asked for it, and closes with the next navigation. */
+export function DialogProvider({
+  route,
+  children
+}: {
+  route: PageRoute
+  children: ComponentChildren
+}) {
+  const [confirmation, setConfirmation] = useState<ActionToConfirm | null>(null)
   // An object, so that a repeated text restarts the timer.
   const [message, setMessage] = useState<{ text: string } | null>(null)
   const [closedCount, setClosedCount] = useState(0)
   const toast = (text: string) => setMessage({ text })
   const dialog = useRef<HTMLDialogElement>(null)
+  const latestRoute = useRef(route)
+  latestRoute.current = route
+
+  /** A caller may first wait for a response, and the user may have left its view by then. */
+  function confirm(asked: ActionToConfirm): void {
+    if (route === latestRoute.current) setConfirmation(asked)
+    else if (asked.error) toast(asked.error)
+  }
+
+  useLayoutEffect(() => dialog.current?.close(), [route])
 
   // The dialog opens for each new confirmation, which is also the key of the form, so that the form starts fresh.
   useLayoutEffect(() => {
@@ -92,6 +110,7 @@ function ConfirmForm({
   const { title, text, details, acknowledgement, action } = confirmation
   const { toast } = useDialogs()
   const errorLine = useRef<HTMLParagraphElement>(null)
+  const form = useRef<HTMLFormElement>(null)
   const [isRunning, setRunning] = useState(false)
   const [error, setError] = useState(confirmation.error ?? '')
 
@@ -101,20 +120,24 @@ function ConfirmForm({
 
   async function submit(event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> {
     event.preventDefault()
+    if (isRunning) return
     setRunning(true)
+    // The action goes on if its dialog closes, and another dialog may be open when it ends.
+    const isShown = () => form.current?.checkVisibility() === true
     try {
       const message = await confirmation.run(new FormData(event.currentTarget))
       if (message === null) return
-      close()
+      if (isShown()) close()
       toast(message)
     } catch (thrown) {
-      setError(messageOf(thrown))
+      if (isShown()) setError(messageOf(thrown))
+      else toast(`"${action}" has failed: ${messageOf(thrown)}`)
       setRunning(false)
     }
   }
 
   return (
-    <form method="dialog" onSubmit={submit}>
+    <form method="dialog" ref={form} onSubmit={submit}>
       <h2 id="confirm-title">{title}</h2>
       <p>{text}</p>
       {details}
@@ -130,7 +153,7 @@ function ConfirmForm({
         <button type="button" id="confirm-cancel" onClick={close}>
           Back
         </button>
-        <button type="submit" id="confirm-go" class="primary" disabled={isRunning}>
+        <button type="submit" id="confirm-go" class="primary" aria-disabled={isRunning}>
           {action}
         </button>
       </div>
