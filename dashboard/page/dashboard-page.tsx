@@ -6,7 +6,7 @@ import { BackupsView } from './backups-view.tsx'
 import { BucketsView } from './buckets-view.tsx'
 import { DialogProvider } from './components/dialogs.tsx'
 import { DataBrowser } from './data/data-browser.tsx'
-import { Header, LostNotice } from './header.tsx'
+import { Header, LostNotice, RefusedNotice } from './header.tsx'
 import { HealthCard, healthMarks } from './health-card.tsx'
 import { useConnection } from './hooks/use-connection.ts'
 import { useFocusKeeper } from './hooks/use-focus-keeper.ts'
@@ -36,6 +36,7 @@ function Dashboard({ token }: { token: Permissions }) {
 
   useLayoutEffect(() => {
     if (status === 'lost') document.title = 'Connection lost · Anneal'
+    else if (status === 'refused') document.title = 'Signed out · Anneal'
     else if (snapshot !== null) {
       const { text } = healthMarks[snapshot.summary.health.state]
       document.title = `${text} · ${snapshot.state.cluster} · Anneal`
@@ -43,14 +44,18 @@ function Dashboard({ token }: { token: Permissions }) {
   }, [status, snapshot])
 
   return (
-    <div data-access={accessLevel(token)} class={status === 'lost' ? 'stale' : ''}>
+    <div
+      data-access={accessLevel(token)}
+      class={status === 'lost' || status === 'refused' ? 'stale' : ''}
+    >
       <DialogProvider route={route}>
         {/* A link to a fragment would also change the view. */}
         <button type="button" class="skip" onClick={() => main.current?.focus()}>
           Skip to the content
         </button>
-        <Header token={token} view={route.view} status={status} snapshot={snapshot} />
+        <Header token={token} route={route} status={status} snapshot={snapshot} />
         {status === 'lost' && <LostNotice snapshot={snapshot} />}
+        {status === 'refused' && <RefusedNotice />}
         <main tabIndex={-1} ref={main}>
           <HealthCard snapshot={snapshot} />
           <Views token={token} route={route} snapshot={snapshot} />

@@ -1,24 +1,36 @@
+import { useRef } from 'preact/hooks'
 import type { Permissions } from '../../client/gen/admin-types.ts'
 import { capitalized } from '../../core/wording.ts'
 import type { ClusterSnapshot, NodeJson } from '../api-types.ts'
 import { accessLevel, isLimitedToBuckets, nodeUrl, signOut } from './api/session.ts'
-import { timeText } from './format.ts'
+import { useDialogs } from './components/dialogs.tsx'
+import { discardDrafts, isChanged, useDrafts } from './data/drafts.ts'
+import { commaList, timeText } from './format.ts'
 import type { ConnectionStatus } from './hooks/use-connection.ts'
-import { type ViewName, viewNames } from './hooks/use-route.ts'
+import { type PageRoute, type ViewName, viewNames } from './hooks/use-route.ts'
 import { groupByHost, isClusterMember } from './host-groups.ts'
-import { printableName } from './printable-name.ts'
+import { printableAddress, printableName } from './printable-name.ts'
 
-const statusTexts = { connecting: 'Connecting…', live: 'Live', lost: 'Connection lost' }
+const statusTexts = {
+  connecting: 'Connecting…',
+  live: 'Live',
+  lost: 'Connection lost',
+  refused: 'Signed out'
+}
 const otherNodesShown = 3
 
 interface HeaderProps {
   token: Permissions
-  view: ViewName
+  route: PageRoute
   status: ConnectionStatus
   snapshot: ClusterSnapshot | null
 }
 
-export function Header({ token, view, status, snapshot }: HeaderProps) {
+export function Header({ token, route, status, snapshot }: HeaderProps) {
+  const { view, parameters } = route
+  // The tab of the data view returns to the bucket and the key that were open.
+  const dataTabHash = useRef('#data')
+  if (view === 'data') dataTabHash.current = parameters.size > 0 ? `#data?${parameters}` : '#data'
   const currentTab = view === 'node' ? 'members' : view
   const tabs = viewNames.filter((name) => name === currentTab || hasTab(name, token, snapshot))
   return (
@@ -27,7 +39,7 @@ export function Header({ token, view, status, snapshot }: HeaderProps) {
       <nav class="tabs" aria-label="Views">
         {tabs.map((name) => (
           <a
-            href={`#${name}`}
+            href={name === 'data' ? dataTabHash.current : `#${name}`}
             id={`${name}-tab`}
             aria-current={name === currentTab ? 'page' : undefined}
           >
@@ -45,12 +57,38 @@ export function Header({ token, view, status, snapshot }: HeaderProps) {
             {token.name} · {token.role}
             {isLimitedToBuckets(token) && ` · ${token.buckets.map(printableName).join(', ')}`}
           </span>
-          <button type="button" id="sign-out" onClick={() => signOut('')}>
-            Sign out
-          </button>
+          <SignOutButton />
         </div>
       )}
     </header>
+  )
+}
+
+function SignOutButton() {
+  const { confirm } = useDialogs()
+  const unsaved = useDrafts().filter(isChanged)
+
+  function askToSignOut(): void {
+    confirm({
+      title: 'Sign out without saving?',
+      text: `This discards your edits of ${commaList(...unsaved.map(({ name }) => printableAddress(name)))}.`,
+      action: 'Discard and sign out',
+      async run() {
+        discardDrafts(() => true)
+        signOut('')
+        return 'Signing out…'
+      }
+    })
+  }
+
+  return (
+    <button
+      type="button"
+      id="sign-out"
+      onClick={unsaved.length > 0 ? askToSignOut : () => signOut('')}
+    >
+      Sign out
+    </button>
   )
 }
 
@@ -77,6 +115,16 @@ export function Brand({ state }: { state?: ClusterSnapshot['state'] | undefined 
         </p>
       </div>
     </div>
+  )
+}
+
+/** Stays on the page if its token is no longer valid, and the user has declined the reload because of an unsaved edit. */
+export function RefusedNotice() {
+  return (
+    <p id="lost" class="notice">
+      The node no longer accepts your token, so the page shows old data. Copy your unsaved edits,
+      and reload the page to sign in.
+    </p>
   )
 }
 

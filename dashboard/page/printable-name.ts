@@ -13,7 +13,7 @@ const withVisibleEffect = [
   String.raw`\p{RGI_Emoji}`,
   String.raw`\u200c(?<=${connectingLetter}\p{M}*.)(?=[[\p{Script=Arabic}&&\p{Lo}]--\u0621])`,
   String.raw`[\u200c\u200d](?<=${virama}.)(?=[\p{Lo}&&[\u0900-\u0dff]])`,
-  String.raw` (?<=[^ ].)(?=[^ ])`
+  ' (?<=[^ ].)(?=[^ ])'
 ].join('|')
 
 /** Invisible characters, white space, and a backslash that would look like the start of an escape. */

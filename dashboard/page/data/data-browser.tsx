@@ -3,13 +3,18 @@ import { amount, showSize } from '../../../core/wording.ts'
 import type { BucketPageJson, ClusterSnapshot } from '../../api-types.ts'
 import { estimateNote, fetchBucketPage } from '../buckets-view.tsx'
 import { Card } from '../components/card.tsx'
+import { DataLink } from '../components/links.tsx'
 import { Note } from '../components/text.tsx'
 import { type Polling, usePolled } from '../hooks/use-polled.ts'
-import type { PageRoute } from '../hooks/use-route.ts'
+import { navigate, type PageRoute } from '../hooks/use-route.ts'
+import { useTabVisible } from '../hooks/use-tab-visible.ts'
 import { ChoiceList, type ChoiceListProps } from './choice-list.tsx'
+import { dataHash, dataLocationOf } from './data-location.ts'
+import { draftOf, isChanged, isSameKey, useDrafts } from './drafts.ts'
 import { FindForm } from './find-form.tsx'
 import { KeyCard } from './key-card.tsx'
 import type { KeySelection } from './key-page.ts'
+import type { KeyAddress } from './key-requests.ts'
 import { KeysCard } from './keys-card.tsx'
 import { useOpenKey } from './use-open-key.ts'
 
@@ -28,42 +33,48 @@ export function DataBrowser({
   // Counts the changes that make the lists of buckets and keys out of date.
   const [changes, setChanges] = useState(0)
   const onListChange = () => setChanges((count) => count + 1)
-  const openKey = useOpenKey(onListChange)
-
-  function list(bucket: string, prefix: string): void {
-    select({ bucket, prefix })
-    recordInUrl({ bucket, prefix })
-  }
+  const openKey = useOpenKey(useTabVisible() && polling.isEnabled, onListChange)
 
   function open(bucket: string, key: string): void {
-    const listed = selection?.bucket === bucket ? selection : { bucket, prefix: '' }
-    select(listed)
-    recordInUrl(listed, key)
-    openKey.open({ bucket, key })
+    navigate(
+      dataHash({ bucket, prefix: selection?.bucket === bucket ? selection.prefix : '', key })
+    )
   }
 
   function chooseBucket(bucket: string): void {
     setEntry({ bucket, key: '' })
-    list(bucket, '')
+    navigate(dataHash({ bucket }))
   }
 
-  function onBucketReset(bucket: string): void {
-    openKey.closeIn(bucket)
+  /** The open key is gone with its bucket, so it closes unless the user is editing it. */
+  function onBucketReset(): void {
+    const { bucket, prefix, key } = dataLocationOf(route.parameters)
+    if (key !== '' && draftOf({ bucket, key }) === null)
+      location.replace(dataHash({ bucket, prefix }))
+    else void openKey.reread()
     onListChange()
   }
 
-  // Shows the bucket or key that the URL names, so that links, reloading and the back button work.
+  // Only the URL decides what the view shows.
   useLayoutEffect(() => {
-    const { bucket, prefix = '', key } = Object.fromEntries(route.parameters)
-    if (route.view !== 'data' || !bucket) return
-    setEntry({ ...entry, bucket })
-    if (selection?.bucket !== bucket || selection.prefix !== prefix) select({ bucket, prefix })
-    if (key) openKey.open({ bucket, key })
+    if (route.view !== 'data') return
+    const { bucket, prefix, key } = dataLocationOf(route.parameters)
+    setEntry((entered) => ({ ...entered, bucket }))
+    if (bucket === '') select(null)
+    else if (selection?.bucket !== bucket || selection.prefix !== prefix) select({ bucket, prefix })
+    if (bucket === '' || key === '') openKey.close()
+    else openKey.open({ bucket, key })
   }, [route])
 
   return (
     <>
-      <FindForm entry={entry} onChange={setEntry} onList={list} onOpen={open} />
+      <FindForm
+        entry={entry}
+        onChange={setEntry}
+        onList={(bucket, prefix) => navigate(dataHash({ bucket, prefix }))}
+        onOpen={open}
+      />
+      <OtherDrafts shown={openKey.shown?.name} />
       <div class="browser">
         <BucketChoices
           polling={{ ...polling, reloadOn: changes }}
@@ -85,10 +96,19 @@ export function DataBrowser({
   )
 }
 
-/** Adds an entry to the browser's history, which causes no `hashchange`. */
-function recordInUrl({ bucket, prefix }: KeySelection, key?: string): void {
-  const query = new URLSearchParams({ bucket, ...(prefix && { prefix }), ...(key && { key }) })
-  if (location.hash !== `#data?${query}`) history.pushState(null, '', `#data?${query}`)
+/** Links to the keys that have an unsaved edit, apart from the open one. */
+function OtherDrafts({ shown }: { shown: KeyAddress | undefined }) {
+  const others = useDrafts().filter(
+    (draft) => isChanged(draft) && !(shown && isSameKey(draft.name, shown))
+  )
+  return (
+    <div id="drafts" class="notice" hidden={others.length === 0}>
+      Your edits of these keys are not saved yet:
+      {others.map(({ name }) => (
+        <DataLink bucket={name.bucket} keyName={name.key} />
+      ))}
+    </div>
+  )
 }
 
 function BucketChoices({

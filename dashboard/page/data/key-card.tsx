@@ -1,5 +1,6 @@
 import type { JSX } from 'preact'
 import { useLayoutEffect, useRef } from 'preact/hooks'
+import { AnnealClientError } from '../../../client/client-error.ts'
 import type { Sibling } from '../../../client/types.ts'
 import type { ClusterSnapshot } from '../../api-types.ts'
 import { bucketQuorum } from '../bucket-quorum.ts'
@@ -8,17 +9,25 @@ import { type ActionToConfirm, useDialogs } from '../components/dialogs.tsx'
 import { Mark } from '../components/mark.tsx'
 import { Note, WithCode } from '../components/text.tsx'
 import { printableAddress } from '../printable-name.ts'
-import { KeyReplicas } from './key-replicas.tsx'
 import {
-  deleteSeenValues,
-  type KeyContent,
-  type NewValue,
-  replaceSeenValues,
-  requestKeyRepair
-} from './key-requests.ts'
+  type Draft,
+  discardDrafts,
+  draftOf,
+  isChanged,
+  isOvertaken,
+  isSameKey,
+  newValueOf,
+  startDraft,
+  useDrafts
+} from './drafts.ts'
+import { KeyReplicas, repairOutcomeOf } from './key-replicas.tsx'
+import { deleteSeenValues, replaceSeenValues, requestKeyRepair } from './key-requests.ts'
 import type { KeyController, ShownKey } from './use-open-key.ts'
 import { ValueEditor } from './value-editor.tsx'
 import { ValueView } from './value-view.tsx'
+
+/** What a message says if the read after a write has failed. */
+const unreadClause = 'the key could not be read again to check the result'
 
 /** Shows one key with its replicas. The user can edit, delete or repair it, or choose among its siblings. */
 export function KeyCard({
@@ -31,12 +40,12 @@ export function KeyCard({
   const { shown } = openKey
   const title = useRef<HTMLHeadingElement>(null)
   const focusTitle = () => title.current?.focus()
-  const result = shown?.content ?? shown?.contentError
+  const hasResult = (shown?.content ?? shown?.contentError) !== undefined
 
-  // The card scrolls into view once the read has ended, because only then does it have its height.
+  // The card scrolls into view again once the read has ended, because only then does it have its height.
   useLayoutEffect(() => {
-    if (result !== undefined) title.current?.scrollIntoView({ block: 'nearest' })
-  }, [result])
+    title.current?.scrollIntoView({ block: 'nearest' })
+  }, [shown?.name, hasResult])
 
   return (
     <section class="card" id="key" aria-labelledby="key-title" hidden={shown === null}>
@@ -49,16 +58,10 @@ export function KeyCard({
       <div id="key-state" aria-live="polite">
         {shown && <KeyState shown={shown} />}
       </div>
-      {shown?.content ? (
-        <KeyValues
-          openKey={openKey}
-          shown={shown}
-          content={shown.content}
-          focusTitle={focusTitle}
-        />
-      ) : (
-        <div id="values" />
-      )}
+      <div id="values">
+        <KeyValues openKey={openKey} />
+      </div>
+      {shown && <KeyEditor shown={shown} reread={openKey.reread} onClosed={focusTitle} />}
       <div class="card-head">
         <h3>Replicas</h3>
         <RepairKeyButton openKey={openKey} />
@@ -84,7 +87,8 @@ function isWritable({ bucket }: ShownKey): boolean {
   return bucket !== null && bucket?.type !== 'crdt'
 }
 
-function KeyActions({ openKey: { shown, update, reread } }: { openKey: KeyController }) {
+function KeyActions({ openKey: { shown, reread } }: { openKey: KeyController }) {
+  const startEditing = useStartEditing(shown)
   const { confirm } = useDialogs()
   const hasValues = shown?.content !== undefined && shown.content.values.length > 0
   const isUnread = shown !== null && shown.content === undefined
@@ -92,15 +96,17 @@ function KeyActions({ openKey: { shown, update, reread } }: { openKey: KeyContro
 
   function askToDelete(): void {
     if (!shown?.content) return
-    const { name, content } = shown
+    const { name, content, bucket } = shown
+    const deleted = bucket?.type === 'lww' ? 'the latest value' : 'what is shown'
     confirm({
       title: 'Delete this key?',
-      text: `This deletes what is shown of ${printableAddress(name)} on all replicas. It cannot be undone.`,
+      text: `This deletes ${deleted} of ${printableAddress(name)} on all replicas. It cannot be undone.`,
       action: 'Delete',
       async run() {
         await deleteSeenValues(name, content)
-        const valuesLeft = await reread()
-        return valuesLeft > 0
+        const after = await reread()
+        if (after === null) return `The delete was sent, but ${unreadClause}.`
+        return after.values.length > 0
           ? 'The key was written meanwhile, and keeps that value.'
           : 'The key is deleted.'
       }
@@ -109,12 +115,7 @@ function KeyActions({ openKey: { shown, update, reread } }: { openKey: KeyContro
 
   return (
     <div id="key-actions" class="actions" data-needs="write" hidden={isUnread}>
-      <button
-        type="button"
-        id="write-key"
-        hidden={!canCreate}
-        onClick={() => update({ draft: { basedOn: null } })}
-      >
+      <button type="button" id="write-key" hidden={!canCreate} onClick={() => startEditing(null)}>
         Write a value
       </button>
       <button type="button" id="delete-key" hidden={!hasValues} onClick={askToDelete}>
@@ -130,7 +131,7 @@ function KeyState({ shown }: { shown: ShownKey }) {
   const count = shown.content.values.length
   const whyReadOnly =
     shown.bucket === null
-      ? 'The type of the bucket could not be read. Open the key again to edit it.'
+      ? 'The type of the bucket could not be read, so the key cannot be edited yet.'
       : 'This bucket holds documents, which merge automatically. Change them with `anneal patch`.'
   return (
     <>
@@ -150,29 +151,30 @@ function KeyState({ shown }: { shown: ShownKey }) {
   )
 }
 
-interface KeyValuesProps {
-  openKey: KeyController
-  shown: ShownKey
-  content: KeyContent
-  focusTitle: () => void
+/** Returns a function that opens the editor on a value. It asks first if that would replace an unsaved edit. */
+function useStartEditing(shown: ShownKey | null): (basedOn: Sibling | null) => void {
+  const { confirm } = useDialogs()
+  return (basedOn) => {
+    if (!shown?.content) return
+    const { name, content } = shown
+    const draft = draftOf(name)
+    if (draft === null || !isChanged(draft)) return startDraft(name, content, basedOn)
+    confirm({
+      title: 'Discard your edit?',
+      text: `Your edit of ${printableAddress(name)} is not saved. The editor starts again without it.`,
+      action: 'Discard it',
+      async run() {
+        startDraft(name, content, basedOn)
+        return 'The edit is discarded.'
+      }
+    })
+  }
 }
 
-function KeyValues({ openKey: { update, reread }, shown, content, focusTitle }: KeyValuesProps) {
-  const { toast } = useDialogs()
-  const { name, draft } = shown
-  const hasSiblings = content.values.length > 1
-
-  async function save(value: NewValue): Promise<void> {
-    await replaceSeenValues(name, content, value)
-    const count = await reread()
-    focusTitle()
-    toast(count > 1 ? 'Saved, but the key was written meanwhile and has siblings.' : 'Saved.')
-  }
-
-  function discard(): void {
-    update({ draft: undefined })
-    focusTitle()
-  }
+function KeyValues({ openKey: { shown, reread } }: { openKey: KeyController }) {
+  const startEditing = useStartEditing(shown)
+  if (!shown?.content) return null
+  const { name, content } = shown
 
   const confirmKeeping = (sibling: Sibling): ActionToConfirm => ({
     title: 'Keep this sibling?',
@@ -181,43 +183,87 @@ function KeyValues({ openKey: { update, reread }, shown, content, focusTitle }: 
     async run() {
       const value = { body: sibling.value, contentType: sibling.contentType, basedOn: sibling }
       await replaceSeenValues(name, content, value)
-      await reread()
-      return 'The siblings are resolved.'
+      const after = await reread()
+      if (after === null) return `The sibling is kept, but ${unreadClause}.`
+      const others = after.values.length - 1
+      if (others <= 0) return 'The siblings are resolved.'
+      const remaining = others === 1 ? 'A sibling remains' : `${others} siblings remain`
+      return `${remaining} beside the one that you kept, because the key was written meanwhile.`
     }
   })
 
-  return (
-    <>
-      <div id="values">
-        {content.values.map((stored) => (
-          <div class="value">
-            <ValueView stored={stored} />
-            {isWritable(shown) && (
-              <div class="actions" data-needs="write">
-                {hasSiblings && (
-                  <ConfirmButton confirmation={confirmKeeping(stored)}>
-                    Keep this one…
-                  </ConfirmButton>
-                )}
-                <button type="button" onClick={() => update({ draft: { basedOn: stored } })}>
-                  Edit
-                </button>
-              </div>
-            )}
-          </div>
-        ))}
-      </div>
-      {draft && (
-        <ValueEditor
-          key={draft}
-          basedOn={draft.basedOn}
-          hasSiblings={hasSiblings}
-          onSave={save}
-          onDiscard={discard}
-        />
+  return content.values.map((stored) => (
+    <div class="value">
+      <ValueView stored={stored} />
+      {isWritable(shown) && (
+        <div class="actions" data-needs="write">
+          {content.values.length > 1 && (
+            <ConfirmButton confirmation={confirmKeeping(stored)}>Keep this one…</ConfirmButton>
+          )}
+          <button type="button" onClick={() => startEditing(stored)}>
+            Edit
+          </button>
+        </div>
       )}
-    </>
+    </div>
+  ))
+}
+
+interface KeyEditorProps {
+  shown: ShownKey
+  reread: KeyController['reread']
+  onClosed: () => void
+}
+
+/** The editor of the key's draft, if it has one. It also shows while the key cannot be read. */
+function KeyEditor({ shown, reread, onClosed }: KeyEditorProps) {
+  const { toast } = useDialogs()
+  const { name, content } = shown
+  const draft = useDrafts().find((each) => isSameKey(each.name, name))
+  if (draft === undefined) return null
+
+  /** Leaves the draft if the user has typed more since this render. */
+  const close = () => {
+    discardDrafts((each) => each === draft)
+    if (draftOf(name) === null) onClosed()
+  }
+
+  const save = async () => {
+    if (content === undefined)
+      throw new Error('Nothing was saved, because the key has not been read yet.')
+    try {
+      await replaceSeenValues(name, content, await newValueOf(draft))
+    } catch (thrown) {
+      // The next attempt needs the new revision of a consistent key, and the user needs to see its value.
+      if (thrown instanceof AnnealClientError && thrown.status === 412) void reread()
+      throw thrown
+    }
+    close()
+    const after = await reread()
+    if (after === null) toast(`Saved, but ${unreadClause}.`)
+    else if (after.values.length > 1)
+      toast('Saved, but the key was written meanwhile and has siblings.')
+    else toast('Saved.')
+  }
+
+  return (
+    <ValueEditor
+      key={draft.original}
+      draft={draft}
+      note={noteOnSaving(shown, draft)}
+      onSave={save}
+      onDiscard={close}
+    />
   )
+}
+
+function noteOnSaving({ content, bucket }: ShownKey, draft: Draft): string {
+  if (content === undefined) return ''
+  if (isOvertaken(draft, content))
+    return 'The key has changed since you began this edit. Saving replaces what is shown above.'
+  if (bucket?.type === 'lww')
+    return 'In this bucket, saving also replaces a value that was written after the one above.'
+  return content.values.length > 1 ? 'Saving replaces all the siblings above.' : ''
 }
 
 function RepairKeyButton({ openKey: { shown, update } }: { openKey: KeyController }) {
@@ -230,8 +276,9 @@ function RepairKeyButton({ openKey: { shown, update } }: { openKey: KeyControlle
       text: `This copies all versions of ${printableAddress(shown.name)} to every reachable replica. No version is lost.`,
       action: 'Repair',
       async run() {
-        update({ inspection: await requestKeyRepair(shown.name) })
-        return 'The key was repaired.'
+        const inspection = await requestKeyRepair(shown.name)
+        update({ inspection })
+        return repairOutcomeOf(inspection)
       }
     })
   }

@@ -1,6 +1,6 @@
 import type { KeyStatus } from '../../../client/gen/admin-types.ts'
 import { sortedByKey } from '../../../core/order.ts'
-import { amount, showSize, showVector, showWrites } from '../../../core/wording.ts'
+import { names, namesThat, showSize, showVector, showWrites } from '../../../core/wording.ts'
 import { Mark, type MarkProps } from '../components/mark.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
@@ -14,12 +14,14 @@ export function KeyReplicas(props: { inspection: KeyStatus; isDocument: boolean 
   const etags = new Set(replicas.flatMap(({ versions }) => versions.map(({ etag }) => etag)))
   // Revisions differ in their last digits, so they are shown whole.
   const areRevisions = replicas.some(({ versions }) => versions[0]?.ballot !== undefined)
-  const missed = replicas.filter(({ state }) => state === 'unreachable').length
+  const missed = nodesIn('unreachable', replicas)
   return (
     <>
       <p>
         <Mark {...verdictOn(replicas)} />
-        {missed > 0 && ` ${amount(missed, 'replica')} could not be reached.`}
+        {missed.length > 0 &&
+          missed.length < replicas.length &&
+          ` ${names(missed)} could not be reached.`}
       </p>
       <ScrollRegion aria-label="Replicas">
         <DataTable isWide head={['Version', ...replicas.map(({ node }) => node)]}>
@@ -42,8 +44,8 @@ export function KeyReplicas(props: { inspection: KeyStatus; isDocument: boolean 
       </ScrollRegion>
       {!areRevisions && etags.size > 0 && <VersionVectors replicas={replicas} />}
       <Note>
-        Partition {partition}, leaf {leaf}. The table shows the replicas before the value was read.
-        The read may have repaired them.
+        Partition {partition}, leaf {leaf}. A read may have repaired the replicas since they were
+        inspected.
       </Note>
     </>
   )
@@ -72,13 +74,31 @@ function VersionVectors({ replicas }: { replicas: readonly ReplicaJson[] }) {
 
 function verdictOn(replicas: readonly ReplicaJson[]): MarkProps {
   const reached = replicas.filter(({ state }) => state !== 'unreachable')
+  const isAllReached = reached.length === replicas.length
+  const damaged = nodesIn('damaged', replicas)
+  if (reached.length === 0) return { tone: 'bad', text: 'No replica could be reached.' }
+  if (damaged.length > 0) return { tone: 'bad', text: `The key is damaged on ${names(damaged)}.` }
   if (reached.every(({ state }) => state === 'missing')) {
-    return { tone: 'idle', text: 'No replica holds the key.' }
+    return { tone: 'idle', text: `No ${isAllReached ? '' : 'reachable '}replica holds the key.` }
   }
   const contents = new Set(reached.map(({ state, digest }) => `${state} ${digest}`))
   if (contents.size > 1) return { tone: 'bad', text: 'The replicas differ.' }
-  const subject = reached.length === replicas.length ? 'The replicas' : 'The reachable replicas'
-  return { tone: 'good', text: `${subject} are equal.` }
+  if (isAllReached) return { tone: 'good', text: 'The replicas are equal.' }
+  return reached.length === 1
+    ? { tone: 'warn', text: 'Only one replica has answered.' }
+    : { tone: 'good', text: 'The reachable replicas are equal.' }
+}
+
+/** Words the outcome of a repair, given the state of the replicas after it. */
+export function repairOutcomeOf({ replicas }: KeyStatus): string {
+  const { tone, text } = verdictOn(replicas)
+  const missed = nodesIn('unreachable', replicas)
+  if (missed.length > 0) return `${namesThat(missed, 'was', 'were')} not reached. ${text}`
+  return tone === 'good' ? 'The key was repaired.' : `The key was not repaired. ${text}`
+}
+
+function nodesIn(wanted: ReplicaJson['state'], replicas: readonly ReplicaJson[]): string[] {
+  return replicas.filter(({ state }) => state === wanted).map(({ node }) => node)
 }
 
 function stateOf({ state, versions }: ReplicaJson, isDocument: boolean): MarkProps {
@@ -91,7 +111,7 @@ function stateOf({ state, versions }: ReplicaJson, isDocument: boolean): MarkPro
 }
 
 function HeldVersion({ replica, etag }: { replica: ReplicaJson; etag: string }) {
-  if (replica.state === 'unreachable') return '?'
+  if (replica.state === 'unreachable' || replica.state === 'damaged') return '?'
   const version = replica.versions.find((each) => each.etag === etag)
   if (version === undefined) return <Mark tone="bad" text="lacks it" />
   const { tombstone, bytes, lastModified, expires, dot, ballot } = version

@@ -1,6 +1,6 @@
 /**
  * The requests for one key. Every write carries the causal context or the revision of what was read,
- * so it never replaces a value that the user has not seen.
+ * so it never replaces a value that the user has not seen, except in an `lww` bucket.
  */
 
 import type { KeyStatus } from '../../../client/gen/admin-types.ts'
@@ -66,9 +66,14 @@ export async function deleteSeenValues(
   await runInBatch({ op: 'delete', bucket, key, context: seen.context, ifMatch })
 }
 
-/** Returns the seconds until a value expires, or 0 if it never does. */
+/** Returns the seconds until a value expires, or 0 if it never does. Throws if it has expired, because the new value would vanish at once. */
 function remainingTtl({ expires }: Sibling): number {
-  return expires ? Math.max(1, Math.ceil((Date.parse(expires) - Date.now()) / 1000)) : 0
+  if (!expires) return 0
+  const seconds = Math.ceil((Date.parse(expires) - Date.now()) / 1000)
+  if (seconds > 0) return seconds
+  throw new Error(
+    'Nothing was saved, because the value has expired. Open the key again, and write a new value.'
+  )
 }
 
 /** A batch can address every key, also one that a URL cannot. An absent key and a failed condition are no errors. */

@@ -1,4 +1,4 @@
-import { useEffect, useState } from 'preact/hooks'
+import { useEffect, useRef, useState } from 'preact/hooks'
 import { Card } from '../components/card.tsx'
 import { Mark } from '../components/mark.tsx'
 import { Note } from '../components/text.tsx'
@@ -23,7 +23,7 @@ interface KeysCardProps {
   reloadOn: unknown
   current: KeyAddress | undefined
   onOpen: (bucket: string, key: string) => void
-  onReset: (bucket: string) => void
+  onReset: () => void
 }
 
 export function KeysCard(props: KeysCardProps) {
@@ -72,9 +72,12 @@ export function KeysCard(props: KeysCardProps) {
 
 function useLiveKeyList({ selection, isShown, reloadOn, onReset }: KeysCardProps) {
   const [state, onState] = useState<KeyListState>({ page: null, error: '', watch: 'starting' })
+  // The list outlives a render, and must call the listener of the latest one.
+  const latestOnReset = useRef(onReset)
+  latestOnReset.current = onReset
   const [list] = useState(
     () =>
-      selection && new LiveKeyList(selection, { onState, onReset: () => onReset(selection.bucket) })
+      selection && new LiveKeyList(selection, { onState, onReset: () => latestOnReset.current() })
   )
   // A browser opens at most six connections to a node, so the watches of hidden tabs would block the requests of the visible one.
   const isVisible = useTabVisible() && isShown

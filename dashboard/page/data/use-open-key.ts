@@ -1,8 +1,10 @@
-import { useState } from 'preact/hooks'
+import { useEffect, useState } from 'preact/hooks'
 import type { KeyStatus } from '../../../client/gen/admin-types.ts'
-import type { BucketProperties, Sibling } from '../../../client/types.ts'
+import type { BucketProperties } from '../../../client/types.ts'
 import { messageOf } from '../../../core/errors.ts'
 import { nodeClient } from '../api/call-node.ts'
+import { retryLoadMs } from '../hooks/use-polled.ts'
+import { discardDrafts, isChanged, isSameKey } from './drafts.ts'
 import { fetchKeyContent, type KeyAddress, type KeyContent } from './key-requests.ts'
 
 /** What the page knows of the open key. The optional fields arrive one after another. */
@@ -11,69 +13,95 @@ export interface ShownKey {
   readonly name: KeyAddress
   /** Null if the node did not tell the properties. */
   readonly bucket?: BucketProperties | null
-  readonly inspection?: KeyStatus
-  readonly inspectionError?: string
+  readonly inspection?: KeyStatus | undefined
+  readonly inspectionError?: string | undefined
   readonly content?: KeyContent
-  readonly contentError?: string
-  /** Present while the editor is open. A new key has no value to start from. */
-  readonly draft?: { readonly basedOn: Sibling | null } | undefined
+  readonly contentError?: string | undefined
 }
 
 export interface KeyController {
   readonly shown: ShownKey | null
   open(name: KeyAddress): void
-  /** Reads the key again after a write, and resolves with the number of the values that are shown now. A failed read shows none. */
-  reread(): Promise<number>
+  close(): void
+  /** Reads the key again after a write. Resolves with null if the read fails. */
+  reread(): Promise<KeyContent | null>
   /** Changes what is shown, unless another read has started since this render. */
   update(change: Partial<ShownKey>): void
-  /** Closes the key if it belongs to this bucket, unless the user is editing it. */
-  closeIn(bucket: string): void
 }
 
-/** Holds the key that the data view shows. `onListChange` is called when the user has created or deleted it. */
-export function useOpenKey(onListChange: () => void): KeyController {
+/**
+ * Holds the key that the data view shows. While the view is visible, it asks again for the parts that an outage has withheld.
+ * `onWritten` is called after the user has written or deleted the key.
+ */
+export function useOpenKey(isVisible: boolean, onWritten: () => void): KeyController {
   const [shown, setShown] = useState<ShownKey | null>(null)
 
   function updateIf(name: KeyAddress | undefined, change: Partial<ShownKey>): void {
     setShown((now) => (now !== null && now.name === name ? { ...now, ...change } : now))
   }
 
-  async function read(name: KeyAddress): Promise<number> {
+  async function read(name: KeyAddress): Promise<KeyContent | null> {
     // A read repairs the replicas, so they are inspected first.
-    const client = nodeClient()
-    const [bucket, inspected] = await Promise.all([
-      client.bucket(name.bucket).catch(() => null),
-      client.key(name.bucket, name.key).then(
-        (inspection) => ({ inspection }),
-        (thrown) => ({ inspectionError: messageOf(thrown) })
-      )
-    ])
-    updateIf(name, { bucket, ...inspected })
-    try {
-      const content = await fetchKeyContent(name)
-      updateIf(name, { content })
-      return content.values.length
-    } catch (thrown) {
-      updateIf(name, { contentError: messageOf(thrown) })
-      return 0
-    }
+    updateIf(name, await inspect(name))
+    const result = await readContent(name)
+    updateIf(name, result)
+    return result.content ?? null
   }
+
+  useEffect(() => {
+    if (shown === null || !isVisible || !isIncomplete(shown)) return undefined
+    const { name, content } = shown
+    const timer = setTimeout(async () => {
+      const inspected = await inspect(name)
+      // Values that are shown stay, so that a write replaces only what the user has had time to see.
+      updateIf(name, { ...inspected, ...(content === undefined && (await readContent(name))) })
+    }, retryLoadMs)
+    return () => clearTimeout(timer)
+  }, [shown, isVisible])
 
   return {
     shown,
     open(name) {
+      discardDrafts((draft) => !isChanged(draft))
       setShown({ name })
       void read(name)
     },
+    close: () => setShown(null),
     async reread() {
-      if (shown === null) return 0
+      if (shown === null) return null
       const name = { ...shown.name }
-      setShown((now) => (now?.name === shown.name ? { name } : now))
-      const count = await read(name)
-      if ((count === 0) !== (shown.content?.values.length === 0)) onListChange()
-      return count
+      discardDrafts((draft) => isSameKey(draft.name, name) && !isChanged(draft))
+      setShown((now) => (now !== null && isSameKey(now.name, name) ? { name } : now))
+      const content = await read(name)
+      onWritten()
+      return content
     },
-    update: (change) => updateIf(shown?.name, change),
-    closeIn: (bucket) => setShown((now) => (now?.name.bucket === bucket && !now.draft ? null : now))
+    update: (change) => updateIf(shown?.name, change)
   }
+}
+
+async function inspect({ bucket, key }: KeyAddress): Promise<Partial<ShownKey>> {
+  const client = nodeClient()
+  const [properties, inspected] = await Promise.all([
+    client.bucket(bucket).catch(() => null),
+    client.key(bucket, key).then(
+      (inspection) => ({ inspection, inspectionError: undefined }),
+      (thrown) => ({ inspection: undefined, inspectionError: messageOf(thrown) })
+    )
+  ])
+  return { bucket: properties, ...inspected }
+}
+
+function readContent(name: KeyAddress): Promise<Pick<ShownKey, 'content' | 'contentError'>> {
+  return fetchKeyContent(name).then(
+    (content) => ({ content, contentError: undefined }),
+    (thrown) => ({ contentError: messageOf(thrown) })
+  )
+}
+
+/** Whether the read has ended without the values, the type of the bucket, or the state of some replica. */
+function isIncomplete({ bucket, inspection, content, contentError }: ShownKey): boolean {
+  if (content === undefined) return contentError !== undefined
+  const isInspected = inspection?.replicas.every(({ state }) => state !== 'unreachable') === true
+  return bucket === null || !isInspected
 }

@@ -1,63 +1,56 @@
-import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
-import type { Sibling } from '../../../client/types.ts'
+import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { messageOf } from '../../../core/errors.ts'
 import { NameInput } from '../components/name-input.tsx'
-import type { NewValue } from './key-requests.ts'
-import { textOfBytes } from './text-of-bytes.ts'
+import { changeDraft, type Draft, isChanged } from './drafts.ts'
+import { afterInput } from './edited-text.ts'
 
 interface ValueEditorProps {
-  /** The value to start from, or null for a new key. */
-  basedOn: Sibling | null
-  hasSiblings: boolean
-  onSave: (value: NewValue) => Promise<void>
+  draft: Draft
+  /** Says what saving replaces, or is empty. */
+  note: string
+  onSave: () => Promise<void>
   onDiscard: () => void
 }
 
-export function ValueEditor({ basedOn, hasSiblings, onSave, onDiscard }: ValueEditorProps) {
-  const original = useMemo(() => originalOf(basedOn), [basedOn])
-  const [text, setText] = useState(original.text)
-  const [file, setFile] = useState<File | undefined>()
-  const [type, setType] = useState(basedOn?.contentType ?? 'text/plain; charset=utf-8')
+export function ValueEditor({ draft, note, onSave, onDiscard }: ValueEditorProps) {
   const [isSaving, setSaving] = useState(false)
   const [error, setError] = useState('')
   const form = useRef<HTMLFormElement>(null)
 
-  useLayoutEffect(() => form.current?.querySelector<HTMLElement>(':enabled')?.focus(), [])
-
-  function chooseFile(chosen: File | undefined): void {
-    setFile(chosen)
-    if (chosen?.type) setType(chosen.type)
-  }
+  // An earlier draft appears when its key is opened, and must not take the focus then.
+  useLayoutEffect(() => {
+    if (!isChanged(draft)) form.current?.querySelector<HTMLElement>(':enabled')?.focus()
+  }, [])
 
   async function submit(event: Event): Promise<void> {
     event.preventDefault()
     // A second click would write a sibling.
+    if (isSaving) return
     setSaving(true)
-    try {
-      const typed = text === original.text ? original.bytes : text
-      const body = file ? new Uint8Array(await file.arrayBuffer()) : typed
-      await onSave({ body, contentType: type, basedOn })
-    } catch (thrown) {
-      setError(messageOf(thrown))
-    }
+    setError('')
+    await onSave().catch((thrown) => setError(messageOf(thrown)))
     setSaving(false)
   }
 
   return (
     <form id="editor" class="fields" ref={form} onSubmit={submit}>
-      <TextField text={text} isDisabled={original.isBinary} onInput={setText} />
-      <label>
-        Or a file
-        <input type="file" onChange={(event) => chooseFile(event.currentTarget.files?.[0])} />
-      </label>
-      <NameInput label="Content type" required value={type} onText={setType} />
-      <button type="submit" id="edit-save" class="primary" disabled={isSaving}>
+      <TextField draft={draft} />
+      <FileField draft={draft} />
+      <NameInput
+        label="Content type"
+        required
+        value={draft.contentType}
+        onText={(contentType) => changeDraft(draft.name, { contentType })}
+      />
+      <button type="submit" id="edit-save" class="primary" aria-disabled={isSaving}>
         Save
       </button>
       <button type="button" onClick={onDiscard}>
         Discard
       </button>
-      <p class="quiet wide">{hasSiblings && 'Saving replaces all the siblings above.'}</p>
+      <p id="edit-note" class="quiet wide" aria-live="polite">
+        {note} {draft.file && draft.edited && 'Saving writes the file, and not the text.'}
+      </p>
       <p class="error wide" role="alert">
         {error}
       </p>
@@ -65,14 +58,7 @@ export function ValueEditor({ basedOn, hasSiblings, onSave, onDiscard }: ValueEd
   )
 }
 
-/** A text area drops carriage returns, so the editor keeps the bytes, and writes those if the text is untouched. */
-function originalOf(stored: Sibling | null) {
-  const bytes = stored?.value ?? new Uint8Array()
-  const text = textOfBytes(bytes)
-  return { bytes, text: text?.replaceAll(/\r\n?/g, '\n') ?? '', isBinary: text === null }
-}
-
-function TextField(props: { text: string; isDisabled: boolean; onInput: (text: string) => void }) {
+function TextField({ draft: { name, edited } }: { draft: Draft }) {
   return (
     <label class="wide">
       Value
@@ -81,9 +67,38 @@ function TextField(props: { text: string; isDisabled: boolean; onInput: (text: s
         rows={8}
         spellcheck={false}
         autocapitalize="off"
-        disabled={props.isDisabled}
-        value={props.text}
-        onInput={(event) => props.onInput(event.currentTarget.value)}
+        disabled={edited === null}
+        value={edited?.text ?? ''}
+        onInput={({ currentTarget: { value, selectionEnd } }) =>
+          changeDraft(name, { edited: edited && afterInput(edited, value, selectionEnd) })
+        }
+      />
+    </label>
+  )
+}
+
+function FileField({ draft: { name, file, contentType } }: { draft: Draft }) {
+  const input = useRef<HTMLInputElement>(null)
+
+  // The field is empty when the user returns to a draft, and it takes a file only in this way.
+  useLayoutEffect(() => {
+    if (file === null || input.current === null) return
+    const transfer = new DataTransfer()
+    transfer.items.add(file)
+    input.current.files = transfer.files
+  }, [])
+
+  function choose(chosen: File | null): void {
+    changeDraft(name, { file: chosen, contentType: chosen?.type || contentType })
+  }
+
+  return (
+    <label>
+      Or a file
+      <input
+        type="file"
+        ref={input}
+        onChange={(event) => choose(event.currentTarget.files?.[0] ?? null)}
       />
     </label>
   )

@@ -6,7 +6,7 @@ import { messageOf } from '../../../core/errors.ts'
 import type { ClusterSnapshot } from '../../api-types.ts'
 import { clientOptions, isTokenRefusal, signOut } from '../api/session.ts'
 
-export type ConnectionStatus = 'connecting' | 'live' | 'lost'
+export type ConnectionStatus = 'connecting' | 'live' | 'lost' | 'refused'
 
 const silentMs = 5000
 const retryMs = 1500
@@ -19,7 +19,7 @@ export function useConnection(): { status: ConnectionStatus; snapshot: ClusterSn
   const [status, setStatus] = useState<ConnectionStatus>('connecting')
   const [snapshot, setSnapshot] = useState<ClusterSnapshot | null>(null)
 
-  /** Runs until the page is left. A sign-out reloads the page. */
+  /** Runs until the page is left. A sign-out reloads the page, unless the user stays to copy an unsaved edit. */
   async function follow(): Promise<void> {
     for (;;) {
       try {
@@ -34,7 +34,11 @@ export function useConnection(): { status: ConnectionStatus; snapshot: ClusterSn
           setStatus('live')
         }
       } catch (thrown) {
-        if (isTokenRefusal(thrown)) signOut(messageOf(thrown))
+        if (isTokenRefusal(thrown)) {
+          setStatus('refused')
+          signOut(messageOf(thrown))
+          return
+        }
       }
       setStatus('lost')
       await sleep(retryMs)

@@ -30,6 +30,12 @@ export function useRoute(): PageRoute {
   return route
 }
 
+/** Goes to a fragment at once. If the page is there already, its view loads again, and the history gets no entry. */
+export function navigate(hash: string): void {
+  if (location.hash !== hash) history.pushState(null, '', hash)
+  window.dispatchEvent(new HashChangeEvent('hashchange'))
+}
+
 function readRoute(): PageRoute {
   const [name, query] = location.hash.slice(1).split('?')
   const view = viewNames.find((each) => each === name) ?? 'overview'
