@@ -70,4 +70,28 @@ describe('the dashboard of a node that needs tokens', { skip: noBrowser }, () =>
     assert.equal(await page.evaluate('sessionStorage.length + localStorage.length'), 0)
     assert.ok(!urls.join().includes(rootToken))
   })
+
+  test('keeps an unsaved edit through a sign-out or a revocation until the user agrees', async () => {
+    async function edit(token: string): Promise<void> {
+      await signIn(token)
+      await live()
+      await page.goto(`${cluster.node(1).url}/#data?bucket=b&key=k`)
+      await page.click('#write-key')
+      await page.fill('#edit-text', 'mine')
+    }
+    await edit(rootToken)
+    await page.click('#sign-out')
+    await untilText(page, '#confirm', /discards your edits of b\/k/)
+    await page.click('#confirm-cancel')
+    assert.equal(await page.inputValue('#edit-text'), 'mine')
+    await page.click('#sign-out')
+    await page.click('#confirm-go')
+
+    await edit(await createToken(cluster.node(1), 'editor', { role: 'write' }))
+    const asked = page.waitForEvent('dialog').then((dialog) => dialog.dismiss())
+    await ask(cluster.node(1), rootToken, 'DELETE /admin/tokens/editor')
+    await asked
+    await untilText(page, '#lost', /no longer accepts your token/)
+    assert.equal(await page.inputValue('#edit-text'), 'mine')
+  })
 })

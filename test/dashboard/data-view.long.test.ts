@@ -1,0 +1,328 @@
+import assert from 'node:assert/strict'
+import { spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { after, afterEach, before, describe, test } from 'node:test'
+import type { Browser, Page } from 'playwright-core'
+import { ClusterProcess, freePorts } from '../processes/harness/cluster-process.ts'
+import { keyPath, send, sendJson, valuesOf } from '../support/http-request.ts'
+import { activate, noBrowser, openBrowser, openDashboard, untilText } from './browser.ts'
+
+const noNginx = spawnSync('nginx', ['-v']).status !== 0 && 'NOT TRIED: nginx is not installed'
+
+describe('the data view of the dashboard', { skip: noBrowser }, () => {
+  let cluster: ClusterProcess
+  let browser: Browser
+  let page: Page
+  let url: string
+
+  before(async () => {
+    cluster = await ClusterProcess.start({ nodes: 1, set: ['replication.n=1'] })
+    url = cluster.node(1).url
+    browser = await openBrowser()
+  })
+  afterEach(() => page?.context().close())
+  after(async () => {
+    await browser?.close()
+    await cluster?.stop()
+  })
+
+  async function put(bucket: string, key: string, body: string): Promise<void> {
+    const headers = { 'content-type': 'text/plain' }
+    assert.equal((await send(url, 'PUT', keyPath(bucket, key), { body, headers })).status, 204)
+  }
+  const stored = async (bucket: string, key: string) =>
+    valuesOf(await send(url, 'GET', keyPath(bucket, key)))
+  const shows = (selector: string, pattern: RegExp) => untilText(page, selector, pattern)
+  const button = (name: string) => page.getByRole('button', { name, exact: true })
+  const draftText = () => page.inputValue('#edit-text')
+
+  async function visit(query: Record<string, string>, width = 1280): Promise<void> {
+    const options = { viewport: { width, height: 740 } }
+    ;({ page } = await openDashboard(
+      browser,
+      `${url}/#data?${new URLSearchParams(query)}`,
+      options
+    ))
+  }
+
+  async function choose(key: string): Promise<void> {
+    await page.locator('#keys button span').getByText(key, { exact: true }).click()
+    await shows('#key-title', new RegExp(`/${key}$`))
+    await page.locator('.value').first().waitFor()
+  }
+
+  async function confirm(selector: string): Promise<void> {
+    await activate(page, selector)
+    await page.press('#confirm-go', 'Enter')
+  }
+
+  test('says that a sibling remains if one was written meanwhile', async () => {
+    for (const value of ['one', 'two']) await put('siblings', 'k', value)
+    await visit({ bucket: 'siblings', key: 'k' })
+    await shows('#key-state', /2 siblings/)
+    await put('siblings', 'k', 'three')
+    await confirm('.value:first-child button:text("Keep this one")')
+    await shows('#toast', /^A sibling remains/)
+    assert.deepEqual(await stored('siblings', 'k'), ['three', 'two'])
+  })
+
+  test('does not call a key deleted if it cannot read it again', async () => {
+    await put('unread', 'k', 'x')
+    await visit({ bucket: 'unread', key: 'k' })
+    await shows('.value pre', /x/)
+    await put('unread', 'k', 'unseen')
+    await page.route('**/kv/batch', (route) =>
+      route.request().postData()?.includes('"get"') ? route.abort() : route.continue()
+    )
+    await confirm('#delete-key')
+    await shows('#toast', /could not be read again/)
+    await page.unroute('**/kv/batch')
+    await shows('.value pre', /unseen/)
+  })
+
+  test('an edit changes only the bytes that the user has changed', async () => {
+    const edits = [
+      ['a\r\nb\r\n', ['Control+End', 'c'], 'a\r\nb\r\nc'],
+      ['a\r\nb', ['Control+End', 'Enter', 'c'], 'a\r\nb\r\nc'],
+      ['\ufeffa\rb\nc\r\n', ['Control+Home', 'x', 'Control+End', 'y'], '\ufeffxa\rb\nc\r\ny'],
+      ['a\r\n\n\rb', ['Control+Home', 'ArrowDown', 'Delete'], 'a\r\n\rb']
+    ] as const
+    for (const [i, [value]] of edits.entries()) await put('bytes', `k${i}`, value)
+    await visit({ bucket: 'bytes' })
+    for (const [i, [, keys, expected]] of edits.entries()) {
+      await choose(`k${i}`)
+      await button('Edit').click()
+      for (const key of keys) await page.press('#edit-text', key)
+      await page.click('#edit-save')
+      await page.locator('#editor').waitFor({ state: 'detached' })
+      assert.deepEqual(await stored('bytes', `k${i}`), [expected])
+    }
+  })
+
+  test('tells names apart, and shows joiners as they are written', async () => {
+    const shown = new Map([
+      ['a b', 'a b'],
+      ['a  b', 'a\\u{20}\\u{20}b'],
+      ['a b ', 'a b\\u{20}'],
+      ['a\u00a0b', 'a\\u{a0}b'],
+      ['a\\u{a0}b', 'a\\u{5c}u{a0}b'],
+      ['a\u200db', 'a\\u{200d}b'],
+      ['\u00fc', '\u00fc'],
+      ['u\u0308', 'u\\u{308}'],
+      ['می\u200cروم', 'می\u200cروم'],
+      ['رو\u200cم', 'رو\\u{200c}م'],
+      ['👩\u200d💻', '👩\u200d💻'],
+      ['💻\u200d👩', '💻\\u{200d}👩']
+    ])
+    for (const key of shown.keys()) await put('names ', key, 'x')
+    await visit({ bucket: 'names ' })
+    await shows('#keys', /a b/)
+    const rows = await page.locator('#keys button span').allInnerTexts()
+    assert.deepEqual(rows.sort(), [...shown.values()].sort())
+    await shows('#buckets button', /^names\\u\{20\}/)
+    await page.goto(`${url}/#data?bucket=names+&prefix=a+&key=a++b`)
+    await shows('#data-view h2', /^Keys of names\\u\{20\} that start with a\\u\{20\}$/)
+    await shows('#key-title', /^names\\u\{20\}\/a\\u\{20\}\\u\{20\}b$/)
+  })
+
+  test('the screen follows the URL', async () => {
+    await put('history', 'k', 'x')
+    await visit({ bucket: 'history' })
+    await choose('k')
+    await page.goBack()
+    await page.locator('#key').waitFor({ state: 'hidden' })
+    await page.goForward()
+    await shows('#key-title', /history\/k/)
+    await page.click('#members-tab')
+    await page.click('#data-tab')
+    await page.reload()
+    await shows('#key-title', /history\/k/)
+    await page.goto(`${url}/#data`)
+    await page.locator('#keys').waitFor({ state: 'hidden' })
+    assert.equal(await page.isVisible('#key'), false)
+  })
+
+  test('a draft stays wherever the user goes, and the browser asks before it leaves', async () => {
+    for (const key of ['k', 'other']) await put('drafts', key, 'old')
+    await visit({ bucket: 'drafts' })
+    await choose('k')
+    await button('Edit').click()
+    await page.fill('#edit-text', 'mine')
+
+    await choose('other')
+    assert.equal(await page.isVisible('#editor'), false)
+    await page.goBack()
+    assert.equal(await draftText(), 'mine')
+    await page.locator('#buckets button', { hasText: 'drafts' }).click()
+    await page.locator('#drafts a', { hasText: 'drafts/k' }).click()
+    assert.equal(await draftText(), 'mine')
+    await page.click('#ring-tab')
+    await page.click('#data-tab')
+    assert.equal(await draftText(), 'mine')
+
+    for (const leave of [
+      () => page.evaluate('setTimeout(() => location.reload())'),
+      () => page.close({ runBeforeUnload: true })
+    ]) {
+      const asked = page.waitForEvent('dialog').then(async (dialog) => {
+        await dialog.dismiss()
+        return dialog.type()
+      })
+      await leave()
+      assert.equal(await asked, 'beforeunload')
+      assert.equal(await draftText(), 'mine')
+    }
+
+    await confirm('#delete-key')
+    await shows('#toast', /is deleted/)
+    await shows('#edit-note', /has changed since you began/)
+    await page.click('#edit-save')
+    await shows('#toast', /^Saved\.$/)
+    assert.deepEqual(await stored('drafts', 'k'), ['mine'])
+  })
+
+  test('asks before the edit of another sibling replaces a draft, and keeps a chosen file', async () => {
+    for (const value of ['one', 'two']) await put('two-edits', 'k', value)
+    await visit({ bucket: 'two-edits', key: 'k' })
+    await button('Edit').first().click()
+    await page.fill('#edit-text', 'mine')
+    await button('Edit').last().click()
+    await page.click('#confirm-cancel')
+    assert.equal(await draftText(), 'mine')
+    await confirm('.value:last-child button:text("Edit")')
+    await shows('#toast', /discarded/)
+    assert.equal(await draftText(), 'one')
+
+    const file = { name: 'f.txt', mimeType: 'text/plain', buffer: Buffer.from('from a file') }
+    await page.setInputFiles('#editor [type=file]', file)
+    await page.click('#list-keys')
+    await choose('k')
+    assert.match(await page.inputValue('#editor [type=file]'), /f\.txt$/)
+    await page.click('#edit-save')
+    await shows('#toast', /^Saved\.$/)
+    assert.deepEqual(await stored('two-edits', 'k'), ['from a file'])
+  })
+
+  test('a draft survives a conflict in a consistent bucket, and can then be saved', async () => {
+    await sendJson(url, 'PUT', '/buckets/seats', { type: 'consistent' })
+    await put('seats', 'k', 'old')
+    await visit({ bucket: 'seats', key: 'k' })
+    await button('Edit').click()
+    await page.fill('#edit-text', 'mine')
+    await put('seats', 'k', 'theirs')
+    await page.click('#edit-save')
+    await shows('.value pre', /theirs/)
+    await shows('#edit-note', /has changed since you began/)
+    assert.deepEqual(await stored('seats', 'k'), ['theirs'])
+    await page.click('#edit-save')
+    await shows('#toast', /^Saved\.$/)
+    assert.deepEqual(await stored('seats', 'k'), ['mine'])
+  })
+
+  test('a dialog closes on navigation, and the failure of its action still shows', async () => {
+    for (const key of ['a', 'b']) await put('dialogs', key, 'x')
+    await visit({ bucket: 'dialogs', key: 'a' })
+    await choose('b')
+    await page.click('#delete-key')
+    await page.locator('#confirm').waitFor()
+    await page.goBack()
+    await shows('#key-title', /dialogs\/a/)
+    assert.equal(await page.isVisible('#confirm'), false)
+
+    const held = Promise.withResolvers<void>()
+    await page.route('**/buckets/dialogs', (route) => held.promise.then(() => route.abort()))
+    await page.click('#buckets-tab')
+    await activate(page, '#bucket-table tr:has-text("dialogs") button')
+    await page.check('#acknowledged')
+    await page.click('#confirm-go')
+    await page.goBack()
+    await page.locator('#confirm').waitFor({ state: 'hidden' })
+    held.resolve()
+    await shows('#toast', /"Drop" has failed/)
+  })
+
+  test('the focus stays in its card when an action removes its button', async () => {
+    for (const value of ['one', 'two']) await put('focus', 'k', value)
+    await visit({ bucket: 'focus', key: 'k' })
+    await confirm('.value:first-child button:text("Keep this one")')
+    await shows('#toast', /resolved/)
+    await page.locator('#key:focus-within').waitFor()
+    await confirm('#delete-key')
+    await shows('#toast', /is deleted/)
+    await page.locator('#key:focus-within').waitFor()
+    await page.click('#overview-tab')
+    await confirm('#open-pause')
+    await page.locator('#open-pause').waitFor({ state: 'hidden' })
+    await page.locator('.card:has(#open-resume):focus-within').waitFor()
+  })
+
+  test('an opened key is in view on a phone', async () => {
+    for (let i = 10; i < 40; i++) await put('phone', `k${i}`, 'x')
+    await visit({ bucket: 'phone', key: 'k10' }, 390)
+    const assertInView = async () => {
+      for (const selector of ['#key-title', '.value pre']) {
+        const box = await page.locator(selector).boundingBox()
+        assert.ok(box && box.y >= 0 && box.y + box.height <= 740, `${selector} is at ${box?.y}`)
+      }
+    }
+    await shows('.value pre', /x/)
+    await shows('#keys', /k39/)
+    await shows('#buckets', /phone/)
+    await assertInView()
+    await choose('k39')
+    await assertInView()
+    assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 390)
+  })
+
+  test('works behind the supplied proxy', { skip: noNginx }, async (t) => {
+    const [port] = await freePorts(1)
+    const site = readFileSync(join(import.meta.dirname, '../../deploy/nginx/anneal.conf'), 'utf8')
+      .replaceAll(/127\.0\.0\.1:880\d\b/g, new URL(url).host)
+      .replace(':8080', `:${port}`)
+    const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
+      (kind) => `${kind}_temp_path ${kind};`
+    )
+    const main = 'daemon off; master_process off; pid nginx.pid; events {}'
+    const file = join(cluster.directory, 'nginx.conf')
+    writeFileSync(file, `${main} http { ${paths.join(' ')}\n${site} }`)
+    const nginx = spawn('nginx', ['-e', 'stderr', '-p', cluster.directory, '-c', file], {
+      stdio: 'inherit'
+    })
+    t.after(() => nginx.kill('SIGKILL') && once(nginx, 'exit'))
+    const proxy = `http://127.0.0.1:${port}/anneal`
+    await cluster.node(1).until('is behind the proxy', () =>
+      fetch(`${proxy}/livez`).then(
+        ({ ok }) => ok,
+        () => false
+      )
+    )
+
+    const watched = await openDashboard(browser, `${proxy}/n1#data?bucket=proxied&key=a/../b`)
+    page = watched.page
+    const requested: string[] = []
+    page.on('request', (request) => requested.push(request.url()))
+    await shows('#keys-live', /Live/)
+    await page.click('#write-key')
+    await page.fill('#edit-text', 'through')
+    await page.click('#edit-save')
+    await shows('#toast', /^Saved\.$/)
+    assert.deepEqual(await stored('proxied', 'a/../b'), ['through'])
+    await put('proxied', 'watched', 'x')
+    await shows('#keys', /watched/)
+    await page.click('#ring-tab')
+    await shows('#ranges tbody', /n1/)
+    const links = await page.evaluate<string[]>(
+      `[...document.querySelectorAll('[href], [src]')].map((each) => each.href ?? each.src)`
+    )
+    assert.deepEqual(
+      [...requested, ...links].filter((each) => !each.startsWith(`${proxy}/n1/`)),
+      []
+    )
+    assert.deepEqual(watched.errors, [])
+
+    await page.goto(proxy)
+    await shows('#connection', /Live/)
+  })
+})
