@@ -82,6 +82,17 @@ describe('the data view of the dashboard', { skip: noBrowser }, () => {
     await shows('.value pre', /unseen/)
   })
 
+  test('deletes only the value that is shown, also where the last write wins', async () => {
+    await sendJson(url, 'PUT', '/buckets/latest', { type: 'lww' })
+    await put('latest', 'k', 'seen')
+    await visit({ bucket: 'latest', key: 'k' })
+    await shows('.value pre', /seen/)
+    await put('latest', 'k', 'unseen')
+    await confirm('#delete-key')
+    await shows('#toast', /written meanwhile/)
+    assert.deepEqual(await stored('latest', 'k'), ['unseen'])
+  })
+
   test('an edit changes only the bytes that the user has changed', async () => {
     const edits = [
       ['a\r\nb\r\n', ['Control+End', 'c'], 'a\r\nb\r\nc'],

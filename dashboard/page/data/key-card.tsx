@@ -96,11 +96,10 @@ function KeyActions({ openKey: { shown, reread } }: { openKey: KeyController }) 
 
   function askToDelete(): void {
     if (!shown?.content) return
-    const { name, content, bucket } = shown
-    const deleted = bucket?.type === 'lww' ? 'the latest value' : 'what is shown'
+    const { name, content } = shown
     confirm({
       title: 'Delete this key?',
-      text: `This deletes ${deleted} of ${printableAddress(name)} on all replicas. It cannot be undone.`,
+      text: `This deletes what is shown of ${printableAddress(name)} on all replicas. It cannot be undone.`,
       action: 'Delete',
       async run() {
         await deleteSeenValues(name, content)

@@ -1,6 +1,6 @@
 /**
  * The requests for one key. Every write carries the causal context or the revision of what was read,
- * so it never replaces a value that the user has not seen, except in an `lww` bucket.
+ * so it never replaces a value that the user has not seen, except for a put in an `lww` bucket.
  */
 
 import type { KeyStatus } from '../../../client/gen/admin-types.ts'
@@ -62,8 +62,8 @@ export async function deleteSeenValues(
   { bucket, key }: KeyAddress,
   seen: KeyContent
 ): Promise<void> {
-  const ifMatch = seen.isConsistent ? seen.values[0]?.etag : undefined
-  await runInBatch({ op: 'delete', bucket, key, context: seen.context, ifMatch })
+  const condition = seen.isConsistent ? { ifMatch: seen.values[0]?.etag } : { onlySeen: true }
+  await runInBatch({ op: 'delete', bucket, key, context: seen.context, ...condition })
 }
 
 /** Returns the seconds until a value expires, or 0 if it never does. Throws if it has expired, because the new value would vanish at once. */
