@@ -68,6 +68,22 @@ export async function untilText(
   })
 }
 
+/** Resolves once the names in the list of keys, joined without their details, match. */
+export async function untilKeyNames(page: Page, pattern: RegExp, timeout = 20_000): Promise<void> {
+  const names = `[...document.querySelectorAll('#keys span')].map((name) => name.textContent).join('')`
+  const deadlineMs = performance.now() + timeout
+  for (;;) {
+    const shown = await page.evaluate<string>(
+      `new Promise(requestAnimationFrame).then(() => ${names})`
+    )
+    if (pattern.test(shown)) return
+    assert.ok(
+      performance.now() < deadlineMs,
+      `the keys never matched ${pattern}, but were ${shown}`
+    )
+  }
+}
+
 /** Activates a control with the keyboard. A click could miss it, because an update may move it. */
 export async function activate(page: Page, selector: string): Promise<void> {
   await page.locator('#confirm').waitFor({ state: 'hidden' })

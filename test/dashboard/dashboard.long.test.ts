@@ -9,6 +9,7 @@ import {
   noBrowser,
   openBrowser,
   openDashboard,
+  untilKeyNames,
   untilText,
   type WatchedPage
 } from './browser.ts'
@@ -252,7 +253,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
 
   test('lists keys in order and by page, and follows writes, deletes and a drop', async () => {
     const { page } = watched
-    const untilKeys = (pattern: RegExp) => untilText(page, '#keys', pattern)
+    const untilKeys = (pattern: RegExp) => untilKeyNames(page, pattern)
     const write = (key: string) => request('PUT', keyPath('orders', key))
     await cluster.settled()
     await request('PUT', '/buckets/orders', { type: 'lww' })
@@ -268,7 +269,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await untilKeys(/^ao100.*o198$/)
     await request('DELETE', keyPath('orders', 'o100'))
     await untilKeys(/^ao101.*o199$/)
-    assert.equal(await page.locator(':focus').textContent(), 'o150')
+    assert.equal(await page.locator(':focus > span').textContent(), 'o150')
 
     await page.click('#next-keys')
     await untilKeys(/^o200o201$/)
@@ -358,7 +359,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     assert.match(await page.title(), /^Connection lost/)
     await node.start()
     await page.locator('#connection[data-state=live]').waitFor({ timeout: 60_000 })
-    await untilText(page, '#keys', /^missed$/, 60_000)
+    await untilKeyNames(page, /^missed$/, 60_000)
     await page.click('#members-tab')
     await untilText(page, '#nodes tbody tr:nth-child(2)', /n2.*ready/s)
     await page.close()

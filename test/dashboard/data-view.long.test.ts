@@ -138,6 +138,25 @@ describe('the data view of the dashboard', { skip: noBrowser }, () => {
     await shows('#key-title', /^names\\u\{20\}\/a\\u\{20\}\\u\{20\}b$/)
   })
 
+  test('lists the details of keys, keeps them current, and loads no value', async () => {
+    await put('details', 'large', 'x'.repeat(1024 * 1024))
+    await visit({})
+    const requests: string[] = []
+    page.on('request', (request) => requests.push(request.url()))
+    await page.locator('#buckets button', { hasText: 'details' }).click()
+    await shows('#keys li', /^large1(\.0)? MiB · text\/plain\s\d{4}-\d\d-\d\d [\d:]{8}$/)
+    await shows('#keys-live', /Live/)
+    await send(url, 'PUT', '/kv/details/new?ttl=3600', { body: 'abc' })
+    await shows('#keys li', /^new3 bytes · .*expires \d{4}/s)
+    await put('details', 'new', 'de')
+    await shows('#keys li', /^new2 siblings · 5 bytes · text\/plain\s[\d :-]+$/)
+    const listings = requests.filter((each) => each.includes('/kv/'))
+    assert.deepEqual(
+      listings.filter((each) => !/\/kv\/details\?.*details=true/.test(each)),
+      []
+    )
+  })
+
   test('the screen follows the URL', async () => {
     await put('history', 'k', 'x')
     await visit({ bucket: 'history' })

@@ -2,7 +2,7 @@ import { printableName } from '../printable-name.ts'
 
 export interface ChoiceListProps {
   id: string
-  choices: readonly { name: string; detail?: string }[]
+  choices: readonly { name: string; detail: string }[]
   current: string | undefined
   onChoose: (name: string) => void
 }

@@ -1,7 +1,10 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
+import type { KeyDetails } from '../../../client/types.ts'
+import { showSize } from '../../../core/wording.ts'
 import { Card } from '../components/card.tsx'
 import { Mark } from '../components/mark.tsx'
 import { Note } from '../components/text.tsx'
+import { timeText } from '../format.ts'
 import { useTabVisible } from '../hooks/use-tab-visible.ts'
 import { printableName } from '../printable-name.ts'
 import { ChoiceList } from './choice-list.tsx'
@@ -46,7 +49,10 @@ export function KeysCard(props: KeysCardProps) {
       <ChoiceList
         key={page?.start}
         id="keys"
-        choices={(page?.keys ?? []).map((name) => ({ name }))}
+        choices={(page?.keys ?? []).map((details) => ({
+          name: details.key,
+          detail: detailsText(details)
+        }))}
         current={current?.bucket === bucket ? current.key : undefined}
         onChoose={(key) => onOpen(bucket, key)}
       />
@@ -68,6 +74,19 @@ export function KeysCard(props: KeysCardProps) {
       </div>
     </Card>
   )
+}
+
+/** Says what a key holds, when it was written and when it expires, each on a line of its own. */
+function detailsText({ size, contentType, siblings, lastModified, expires }: KeyDetails): string {
+  const lines = [
+    [siblings > 1 && `${siblings} siblings`, size !== null && showSize(size), contentType],
+    [lastModified !== '' && timeText(lastModified)],
+    [expires !== null && `expires ${timeText(expires)}`]
+  ]
+  return lines
+    .map((parts) => parts.filter(Boolean).join(' · '))
+    .filter(Boolean)
+    .join('\n')
 }
 
 function useLiveKeyList({ selection, isShown, reloadOn, onReset }: KeysCardProps) {
