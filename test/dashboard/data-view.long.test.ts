@@ -243,6 +243,7 @@ describe('the data view of the dashboard', { skip: noBrowser }, () => {
     await page.fill('#edit-text', 'mine')
     await put('seats', 'k', 'theirs')
     await page.click('#edit-save')
+    await shows('#toast', /^Nothing was saved/)
     await shows('.value pre', /theirs/)
     await shows('#edit-note', /has changed since you began/)
     assert.deepEqual(await stored('seats', 'k'), ['theirs'])

@@ -234,7 +234,10 @@ function KeyEditor({ shown, reread, onClosed }: KeyEditorProps) {
       await replaceSeenValues(name, content, await newValueOf(draft))
     } catch (thrown) {
       // The next attempt needs the new revision of a consistent key, and the user needs to see its value.
-      if (thrown instanceof AnnealClientError && thrown.status === 412) void reread()
+      if (thrown instanceof AnnealClientError && thrown.status === 412) {
+        await reread()
+        return toast('Nothing was saved, because the key was written meanwhile.')
+      }
       throw thrown
     }
     close()
