@@ -126,6 +126,18 @@ describe('the dashboard during outages', { skip: noBrowser }, () => {
     assert.equal(await page.locator('#data-view .error').count(), 0)
   })
 
+  test('under the path of a proxy, it links to the paths of the other nodes', async (t) => {
+    const proxied = await browser.newPage()
+    t.after(() => proxied.close())
+    await proxied.route('**/anneal/n1/**', (route) =>
+      route.continue({ url: route.request().url().replace('/anneal/n1', '') })
+    )
+    await proxied.goto(`${cluster.node(1).url}/anneal/n1/`)
+    await untilText(proxied, '#health', /4 of 4/)
+    await cluster.node(1).end('SIGKILL')
+    assert.equal(await proxied.getAttribute('#lost a:text("n2")', 'href'), '../n2/')
+  })
+
   test('the ring loads once its node is back', async () => {
     const node = cluster.node(1)
     await node.end('SIGKILL')
