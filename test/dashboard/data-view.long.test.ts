@@ -291,7 +291,11 @@ describe('the data view of the dashboard', { skip: noBrowser }, () => {
 
   test('an opened key is in view on a phone', async () => {
     for (let i = 10; i < 40; i++) await put('phone', `k${i}`, 'x')
-    await visit({ bucket: 'phone', key: 'k10' }, 390)
+    await visit({}, 390)
+    // The list of keys arrives after the value, as it does in a large cluster.
+    const held = Promise.withResolvers<void>()
+    await page.route('**/kv/phone?*', (route) => held.promise.then(() => route.continue()))
+    await page.goto(`${url}/#data?bucket=phone&key=k10`)
     const assertInView = async () => {
       for (const selector of ['#key-title', '.value pre']) {
         const box = await page.locator(selector).boundingBox()
@@ -299,6 +303,7 @@ describe('the data view of the dashboard', { skip: noBrowser }, () => {
       }
     }
     await shows('.value pre', /x/)
+    held.resolve()
     await shows('#keys', /k39/)
     await shows('#buckets', /phone/)
     await assertInView()
