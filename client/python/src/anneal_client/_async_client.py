@@ -4,7 +4,6 @@ import asyncio
 import functools
 import math
 import os
-import time
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
@@ -241,11 +240,11 @@ class _Driver:
         return None
 
     async def _send(self, send: Send) -> Response:
-        deadline = time.monotonic() + send.timeout
         request = _httpx.request_of(send)
+        deadline = _httpx.Deadline(send, request)
         idle = self._client._idle[request.url.netloc]
         transport = self._take_transport(idle)
-        request.extensions["trace"] = self._note_socket
+        request.extensions["trace"] = functools.partial(self._trace, deadline)
         requesting = transport.handle_async_request(request)
         if send.is_silent is None:
             response = await requesting
@@ -254,11 +253,10 @@ class _Driver:
         self._chunks = response.aiter_raw()
         if send.is_stream and response.status_code == 200:
             return _httpx.stream_of(request, response)
+        deadline.note_head(response)
         chunks = []
         async for chunk in self._chunks:
-            # The timeouts of httpx limit each silence, and not the whole response.
-            if time.monotonic() > deadline:
-                raise TimeoutError
+            deadline.check()
             chunks.append(chunk)
         if len(idle) < _httpx.IDLE_CONNECTIONS_MAX and not self._client._caller.is_closed:
             # The response is complete, so the transport stays open for the next request.
@@ -276,7 +274,7 @@ class _Driver:
                 if pending.done():
                     return pending.result()
                 if await self._client._run(is_silent()):
-                    raise TimeoutError
+                    raise _httpx.SilentNodeError
         except BaseException:
             pending.cancel()
             await asyncio.gather(pending, return_exceptions=True)
@@ -294,7 +292,9 @@ class _Driver:
         self._connection.push_async_callback(transport.aclose)
         return transport
 
-    async def _note_socket(self, event: str, details: dict[str, Any]) -> None:
-        """Takes charge of a new socket, because httpx does not close one whose TLS handshake is cancelled."""
+    async def _trace(self, deadline: _httpx.Deadline, event: str, details: dict[str, Any]) -> None:
         if event == "connection.connect_tcp.complete":
+            # httpx does not close a socket whose TLS handshake is cancelled.
             self._connection.push_async_callback(details["return_value"].aclose)
+        elif event == _httpx.REQUEST_SENT:
+            deadline.note_sent()

@@ -12,9 +12,8 @@ from ._errors import AnnealError, error_of
 from ._idempotency import IdempotencyKeys
 from ._node_table import RING_VERSION, NodeTable
 from ._silence import SilenceDetector
+from ._time_limit import TimeLimit
 
-# The client waits this much longer than the server, so that the server's error reaches the application.
-_GRACE_SECONDS = 5
 # The time that a request and its answer are allowed on the network.
 _TRANSIT_SECONDS = 1
 _ATTEMPT_SECONDS_MIN = 0.001
@@ -81,7 +80,16 @@ def object_of(text: bytes) -> dict[str, Any] | None:
 
 
 def unreachable(node: str, failure: NoResponseError, *, is_write: bool) -> AnnealError:
-    problem = {"code": "unreachable", "detail": f"{node} cannot be reached: {failure}"}
+    return _unanswered(node, f"cannot be reached: {failure}", failure, is_write=is_write)
+
+
+def _out_of_time(node: str, seconds: float, failure: NoResponseError, *, is_write: bool) -> AnnealError:
+    limit = f"the call has a time limit of {seconds:g} s, which the client's argument `timeout` sets"
+    return _unanswered(node, f"gave no answer in time: {limit}", failure, is_write=is_write)
+
+
+def _unanswered(node: str, what: str, failure: NoResponseError, *, is_write: bool) -> AnnealError:
+    problem = {"code": "unreachable", "detail": f"{node} {what}"}
     error = error_of(node, 0, problem, is_sent_write=is_write and failure.was_sent)
     error.__cause__ = failure.__cause__
     return error
@@ -140,6 +148,7 @@ class _Route:
     """The way of one call through the table. It follows the table's order, and asks a node once a round."""
 
     def __init__(self, table: NodeTable, key: tuple[str, str] | None, seconds: float) -> None:
+        self.seconds = seconds
         self.deadline = time.monotonic() + seconds
         self.refusals: list[AnnealError] = []
         """The errors that were not failures to connect."""
@@ -201,14 +210,14 @@ class Caller:
         table: NodeTable,
         silence: SilenceDetector,
         idempotency_keys: IdempotencyKeys,
-        timeout: float,
+        limit: TimeLimit,
         token: Callable[[], str | None],
     ) -> None:
         self.is_closed = False
         self._table = table
         self._silence = silence
         self._idempotency_keys = idempotency_keys
-        self._timeout = timeout
+        self._limit = limit
         self._token = token
 
     @property
@@ -218,8 +227,8 @@ class Caller:
 
     def within(self, seconds: float) -> "Caller":
         """Returns a caller for the same nodes whose calls take at most this long."""
-        timeout = min(seconds, self._timeout)
-        return Caller(self._table, self._silence, self._idempotency_keys, timeout, self._token)
+        limit = self._limit.at_most(seconds)
+        return Caller(self._table, self._silence, self._idempotency_keys, limit, self._token)
 
     def avoid(self, node: str) -> None:
         """Makes later calls prefer another node."""
@@ -238,10 +247,7 @@ class Caller:
         """Tries one node after another, until one accepts the call or the call must not be sent again."""
         if self.is_closed:
             raise RuntimeError("the client is closed; create a new one")
-        seconds = self._timeout
-        if call.server_timeout is not None:
-            seconds = max(seconds, call.server_timeout + _GRACE_SECONDS)
-        route = _Route(self._table, call.key, seconds)
+        route = _Route(self._table, call.key, self._limit.of_call(call.server_timeout, call.body))
         refused_keys = 0
         while True:
             has_key = call.supports_receipt and refused_keys < _REFUSED_KEYS_MAX
@@ -339,13 +345,24 @@ class Caller:
         is_silent = self._silence.watch(node) if may_leave_silent_node else None
         is_last_resort = self._table.is_avoided(node)
         url = node + call.path
+        added = 0.0
+
+        def extra_seconds(size: int) -> float:
+            nonlocal added
+            added = self._limit.of_transfer(size)
+            return added
+
         try:
-            response = yield Send(call.method, url, headers, call.body, seconds, call.is_stream, is_silent)
+            response = yield Send(
+                call.method, url, headers, call.body, seconds, call.is_stream, is_silent, extra_seconds
+            )
         except BaseException:
             # The call was cancelled. That counts against the node, because it is often a shorter timeout.
             self.avoid(node)
             raise
         if isinstance(response, NoResponseError):
+            if response.is_timeout and response.was_sent:
+                raise _out_of_time(node, route.seconds + added, response, is_write=call.is_write)
             raise unreachable(node, response, is_write=call.is_write)
         self._silence.note_answer(node)
         # The time of a call that waits for a change says nothing about the network.

@@ -6,7 +6,6 @@ import os
 import socket
 import ssl
 import threading
-import time
 from collections import defaultdict
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -36,6 +35,7 @@ from ._settings import BaseClient
 from .batch import run as run_batch
 
 P = ParamSpec("P")
+_UPLOAD_PIECE_BYTES = 64 * 1024
 
 
 def _method(operation: Callable[Concatenate[Caller, P], Steps[T]]) -> Callable[Concatenate["Client", P], T]:
@@ -197,6 +197,19 @@ class _Connection:
         return True
 
 
+class _Upload(httpx.SyncByteStream):
+    """A body in pieces. A blocking write of the whole body would ignore the deadline while its bytes move."""
+
+    def __init__(self, body: bytes, deadline: _httpx.Deadline) -> None:
+        self._body = body
+        self._deadline = deadline
+
+    def __iter__(self) -> Iterator[bytes]:
+        for start in range(0, len(self._body), _UPLOAD_PIECE_BYTES):
+            self._deadline.check()
+            yield self._body[start : start + _UPLOAD_PIECE_BYTES]
+
+
 class _Driver:
     """Performs the effects of one operation, and owns its open response and its turn."""
 
@@ -258,19 +271,23 @@ class _Driver:
         self._turn.enter_context(turn)
 
     def _send(self, send: Send) -> Response:
-        deadline = time.monotonic() + send.timeout
         request = _httpx.request_of(send)
+        deadline = _httpx.Deadline(send, request)
+        if send.body:
+            request.stream = _Upload(send.body, deadline)
         idle = self._client._idle[request.url.netloc]
         connection = self._take_connection(idle)
 
         def trace(event: str, details: dict[str, Any]) -> None:
             if event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
                 connection.open_socket = details["return_value"].get_extra_info("socket")
-            # httpx cannot interrupt its wait for a response, so the wait happens here.
-            elif event == "http11.receive_response_headers.started" and send.is_silent is not None:
-                while not connection.has_response(SILENCE_POLL_SECONDS):
-                    if time.monotonic() > deadline or self._client._run(send.is_silent()):
-                        raise TimeoutError
+            elif event == _httpx.REQUEST_SENT:
+                deadline.note_sent()
+                # httpx cannot interrupt its wait for a response, so the wait happens here.
+                while send.is_silent is not None and not connection.has_response(SILENCE_POLL_SECONDS):
+                    deadline.check()
+                    if self._client._run(send.is_silent()):
+                        raise _httpx.SilentNodeError
 
         request.extensions["trace"] = trace
         response = connection.transport.handle_request(request)
@@ -280,11 +297,10 @@ class _Driver:
             self._client._streams.add(connection.open_socket)
             self._response.callback(self._client._streams.discard, connection.open_socket)
             return _httpx.stream_of(request, response)
+        deadline.note_head(response)
         chunks = []
         for chunk in self._chunks:
-            # The timeouts of httpx limit each silence, and not the whole response.
-            if time.monotonic() > deadline:
-                raise TimeoutError
+            deadline.check()
             chunks.append(chunk)
         if len(idle) < _httpx.IDLE_CONNECTIONS_MAX and not self._client._caller.is_closed:
             # The response is complete, so the connection stays open for the next request.

@@ -25,6 +25,8 @@ class Send:
     """Whether the body of a 200 response is left for `Receive`. `timeout` then ends with the headers."""
     is_silent: "Callable[[], Steps[bool]] | None" = None
     """Runs every `SILENCE_POLL_SECONDS` until the response begins. If it returns True, the request fails."""
+    extra_seconds: Callable[[int], float] | None = None
+    """Gets the announced length of the response's body, and returns the time that it adds to `timeout`."""
 
 
 @dataclass(frozen=True)

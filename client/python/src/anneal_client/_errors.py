@@ -9,7 +9,7 @@ class AnnealError(Exception):
 
     `code` is a code of the server, such as `quorum_unavailable`, or one of these:
 
-    - `unreachable`: no response arrived.
+    - `unreachable`: no response arrived, or not within the time limit.
     - `unexplained`: an error response had no body, as for `head`.
     - `unexpected_answer`: the response did not come from an Anneal node.
     - `siblings`, `lock_held`, `lock_lost`, `batch_failed`: see the subclasses.

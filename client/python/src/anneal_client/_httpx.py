@@ -5,6 +5,7 @@ environment, and would log every URL, although a key may be a secret such as a s
 """
 
 import ssl
+import time
 
 import httpx
 
@@ -16,6 +17,42 @@ ONE_CONNECTION = httpx.Limits(max_connections=1, keepalive_expiry=30)
 _CONNECT_SECONDS_MAX = 3.0
 # A node sends something on a stream every 15 seconds. A connection that is silent for this long is dead.
 _SILENCE_SECONDS_MAX = 40
+_READ_SECONDS_MIN = 0.001
+REQUEST_SENT = "http11.receive_response_headers.started"
+"""The event of a trace that follows the last byte of a request."""
+
+
+class SilentNodeError(OSError):
+    """Ends a request before its time limit, because its node does not answer a probe either."""
+
+    def __init__(self) -> None:
+        super().__init__("no answer in time")
+
+
+class Deadline:
+    """The end of the time of a request. The timeouts of httpx limit only each wait, and not their sum."""
+
+    def __init__(self, send: Send, request: httpx.Request) -> None:
+        self._send = send
+        self._timeouts = request.extensions["timeout"]
+        self._end = time.monotonic() + send.timeout
+
+    def check(self) -> None:
+        if time.monotonic() > self._end:
+            raise TimeoutError
+
+    def note_sent(self) -> None:
+        """Gives the response only the time that an upload has left."""
+        if self._send.body:
+            self._timeouts["read"] = max(_READ_SECONDS_MIN, self._end - time.monotonic())
+
+    def note_head(self, response: httpx.Response) -> None:
+        """Adds the time for the body that a response announces."""
+        length = response.headers.get("content-length", "")
+        if self._send.extra_seconds is not None and length.isdecimal():
+            added = self._send.extra_seconds(int(length))
+            self._end += added
+            self._timeouts["read"] += added
 
 
 def request_of(send: Send) -> httpx.Request:

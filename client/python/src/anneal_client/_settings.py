@@ -16,6 +16,7 @@ from ._caller import Caller
 from ._idempotency import IdempotencyKeys
 from ._node_table import NodeTable, RoutingMode
 from ._silence import SilenceDetector
+from ._time_limit import TimeLimit
 
 File: TypeAlias = str | os.PathLike[str]
 _REREAD_SECONDS = 1
@@ -33,7 +34,7 @@ class BaseClient:
         self,
         nodes: str | Sequence[str],
         *,
-        timeout: float = 10,
+        timeout: float | None = None,
         token: str | Callable[[], str] | _Default | None = _Default.ENVIRONMENT,
         ca_file: File | None = None,
         cert_file: File | None = None,
@@ -45,7 +46,8 @@ class BaseClient:
         Args:
             nodes: Base URLs of nodes of one cluster, such as `http://127.0.0.1:8801`, as a list or
                 separated by commas. The first is preferred.
-            timeout: The seconds that one request may take, including failover.
+            timeout: The seconds that one request may take, including failover. The default is 10, plus 1
+                for each 16 KiB that it sends or receives, up to 30, plus 1 for each MiB.
             token: The access token, a function that returns the current one, or None for none. The default
                 is ANNEAL_TOKEN, or else the file that ANNEAL_TOKEN_FILE names.
             ca_file: The authorities to trust instead of the system's. The default is ANNEAL_CACERT.
@@ -58,7 +60,7 @@ class BaseClient:
         given = nodes.split(",") if isinstance(nodes, str) else nodes
         if not given:
             raise ValueError("nodes is empty; pass at least one URL")
-        if not timeout > 0:
+        if timeout is not None and not timeout > 0:
             raise ValueError(f"timeout is {timeout}: it must be above 0")
         ca_file = ca_file or os.environ.get("ANNEAL_CACERT")
         cert_file = cert_file or os.environ.get("ANNEAL_CLIENT_CERT")
@@ -66,7 +68,8 @@ class BaseClient:
         urls = [_base_url(node.strip(), "https" if ca_file or cert_file else "http") for node in given]
         mode: RoutingMode = "always" if ring_aware else "never"
         table = NodeTable(urls, "auto" if ring_aware == "auto" else mode)
-        self._caller = Caller(table, SilenceDetector(), IdempotencyKeys(), timeout, _token_source(token))
+        limit = TimeLimit(timeout)
+        self._caller = Caller(table, SilenceDetector(), IdempotencyKeys(), limit, _token_source(token))
         self._reset()
 
     def _reset(self) -> None:
