@@ -251,6 +251,61 @@ for day, item in enumerate(["milk", "tea", "jam"], 1):
 assert last_orders(ada, 2) == [{"item": "jam"}, {"item": "tea"}]
 
 
+# --- A listing page ---
+# A listing with `details` has the size, the type, the date and the metadata of each key. It loads no large
+# value, so a page of files needs no index of its own. A page may be shorter than its `limit`, and only a
+# `cursor` of None marks the end. For JSON values, the `page` of a handle returns the values themselves.
+
+client.set_bucket("files", type="lww")
+
+
+def upload(user: str, name: str, content_type: str, content: bytes) -> str:
+    # The key is new, and is chosen before the first attempt, so a retry does no harm.
+    stamp = datetime.now(timezone.utc).isoformat(timespec="microseconds")
+    key = f"{prefix_of(user)}{stamp}/{secrets.token_hex(16)}"
+    repeatable(client.put)("files", key, content, content_type=content_type, meta={"name": name})
+    return key
+
+
+@repeatable
+def files_of(user: str, limit: int, cursor: str | None = None) -> tuple[list[dict[str, Any]], str | None]:
+    """Returns a page of a user's files, the newest first, and the cursor of the next page."""
+    prefix = prefix_of(user)
+    page = client.page("files", prefix=prefix, reverse=True, details=True, limit=limit, cursor=cursor)
+    files = [
+        {
+            "key": file.key,
+            "name": file.meta.get("name"),
+            "size": file.size,
+            "type": file.content_type,
+            "date": file.last_modified,
+        }
+        for file in page.details
+    ]
+    return files, page.cursor
+
+
+upload(f"{ada}m", "note.txt", "text/plain", b"hello")
+for name in ["a.png", "b.png", "c.png"]:
+    upload(ada, name, "image/png", bytes(50_000))
+newest, cursor = files_of(ada, 2)
+assert [(file["name"], file["size"]) for file in newest] == [("c.png", 50_000), ("b.png", 50_000)]
+assert [file["name"] for file in files_of(ada, 2, cursor)[0]] == ["a.png"]
+
+
+# --- Deleting a user's keys ---
+# `delete_prefix` repeats what fails, and is safe to run again. Close the account first, because later uploads
+# stay.
+
+
+def delete_files_of(user: str) -> int:
+    return client.delete_prefix("files", prefix_of(user)).deleted
+
+
+assert delete_files_of(ada) == 3
+assert [len(files_of(user, 2)[0]) for user in (ada, f"{ada}m")] == [0, 1]
+
+
 # --- Feature flags ---
 # `mirror` yields all keys once it has loaded them, and again after each change. It survives failed nodes and
 # expired cursors, and ends when the client is closed.

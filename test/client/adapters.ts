@@ -131,6 +131,14 @@ export function typescriptAdapter(): { ask: Ask; stop(): void } {
         const items = await collect(client.items(bucket, options))
         return items.map(({ key, siblings }) => ({ key, value: siblings[0].value }))
       },
+      details: () => collect(client.details(bucket, options)),
+      async delete_prefix() {
+        const progress: object[] = []
+        const total = await client.deletePrefix(bucket, key, {
+          onProgress: (one) => progress.push(one)
+        })
+        return [...progress, total]
+      },
       set_bucket: () => client.setBucket(bucket, given),
       get_bucket: () => client.bucket(bucket),
       drop_bucket: () => client.dropBucket(bucket)

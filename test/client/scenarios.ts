@@ -1,9 +1,13 @@
 /** What every client must do. Each scenario gets a connected client and a bucket of its own. */
 import assert from 'node:assert/strict'
 import { type EventEmitter, once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { buffer } from 'node:stream/consumers'
 import { AnnealClient } from '../../client/index.ts'
 import { startCuttingProxy } from '../processes/harness/cutting-proxy.ts'
 import { rootToken } from '../processes/harness/root-token.ts'
+import { jsonOf, send } from '../support/http-request.ts'
 import type { Ask } from './adapters.ts'
 
 export interface Stage {
@@ -22,6 +26,27 @@ export interface Stage {
 export const has = assert.partialDeepStrictEqual
 const refused = (error: string) => ({ error, mayBeApplied: false })
 const token = rootToken
+
+/** Starts a proxy that runs `before` ahead of the first batch. That batch takes effect, and reports that it has failed. */
+async function startBatchSpoiler(node: string, before: () => Promise<unknown>) {
+  let batches = 0
+  const server = createServer(async (request, response) => {
+    const { method = '', url = '' } = request
+    const sent = { headers: request.headers as Record<string, string>, body: await buffer(request) }
+    const isFirstBatch = method === 'POST' && batches++ === 0
+    if (isFirstBatch) await before()
+    const answer = await send(node, method, url, sent)
+    if (!isFirstBatch) return void response.writeHead(answer.status).end(answer.body)
+    const { results } = jsonOf<{ results: object[] }>(answer)
+    response.end(JSON.stringify({ results: results.map(() => ({ status: 504, code: 'timeout' })) }))
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  return {
+    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+    batches: () => batches,
+    [Symbol.dispose]: () => server.close().closeAllConnections()
+  }
+}
 
 export const scenarios: Record<string, (stage: Stage) => Promise<void>> = {
   async 'a context replaces what was read, and a blind write makes siblings'({ ask, bucket }) {
@@ -75,6 +100,46 @@ export const scenarios: Record<string, (stage: Stage) => Promise<void>> = {
       last.map(({ value }: { value: string }) => value),
       ['a/3', 'a/2']
     )
+  },
+
+  async 'the details of a listing are those of a head, and count siblings'({ ask, bucket }) {
+    const meta = { place: 'Zürich' }
+    const { etag } = await ask('put', [bucket, 'a', 'x'.repeat(5000)], { meta, ttl: 3600 })
+    for (const value of ['one', 'other']) await ask('put', [bucket, 'b', value])
+    const [single, several] = await ask('details', [bucket])
+    has(await ask('head', [bucket, 'a']), { size: 5000, etag, meta, context: single.context })
+    has(single, { key: 'a', size: 5000, etag, meta, siblings: 1 })
+    assert.ok(Date.parse(single.expires) > Date.now())
+    has(several, { key: 'b', size: 8, siblings: 2, expires: null })
+    await ask('put', [bucket, 'b', 'merged'], { context: several.context })
+    const [last, ...more] = await ask('details', [bucket], { reverse: true, limit: 1 })
+    has(last, { key: 'b', size: 6, siblings: 1 })
+    assert.deepEqual(more, [])
+  },
+
+  async 'a delete by prefix repeats what has failed, and spares a later write'(stage) {
+    const { ask, url } = stage
+    const rival = new AnnealClient({ nodes: [url], token, timeoutMs: 60_000 })
+    for (const type of ['siblings', 'lww', 'crdt', 'consistent'] as const) {
+      const bucket = `${stage.bucket}-${type}`
+      await rival.setBucket(bucket, { type })
+      const write = (key: string, value: string) =>
+        type === 'crdt'
+          ? rival.patch(bucket, key, [{ op: 'set', path: '/a', value }], { w: 'all' })
+          : rival.put(bucket, key, value, { w: 'all' })
+      for (const key of ['ada', 'ada/1', 'ada/2', 'ada/3', 'adam/1']) await write(key, 'old')
+      using proxy = await startBatchSpoiler(url, () => write('ada/3', 'new'))
+      await ask('connect', [proxy.url], { token })
+      // The adapters return each report of progress, and then the result.
+      const total = { deleted: 2, spared: 1 }
+      assert.deepEqual(await ask('delete_prefix', [bucket, 'ada/']), [total, total])
+      assert.equal(proxy.batches(), 2)
+      await ask('connect', [url], { token })
+      assert.deepEqual(await ask('keys', [bucket]), ['ada', 'ada/3', 'adam/1'])
+      assert.match((await ask('get', [bucket, 'ada/3'])).value, /new/)
+      assert.deepEqual(await ask('delete_prefix', [bucket, 'none/']), [{ deleted: 0, spared: 0 }])
+      has(await ask('delete_prefix', [bucket, '']), refused('bad_parameter'))
+    }
   },
 
   async 'a patch changes a document'({ ask, bucket }) {
@@ -236,6 +301,14 @@ export const scenarios: Record<string, (stage: Stage) => Promise<void>> = {
     const { ask, bucket, faulty } = stage
     await ask('connect', [`${faulty}/late_reset`, `${faulty}/short_waits`], { token })
     assert.equal(await ask('wait_for_change', [bucket, 'k', null], { wait: 30 }), null)
+  },
+
+  async 'a call that runs out of time names its limit'({ ask, bucket, faulty }) {
+    await ask('connect', [`${faulty}/frozen`], { token, timeout: 0.5 })
+    const late = await ask('put', [bucket, 'k', 'x'.repeat(100_000)])
+    has(late, { error: 'unreachable', mayBeApplied: true })
+    assert.match(late.message, /time limit of (500 ms.*timeoutMs|0\.5 s.*`timeout`)/)
+    assert.doesNotMatch(late.message, /cannot be reached/)
   },
 
   async 'a cancelled call closes its connection, and the next call goes elsewhere'(stage) {

@@ -92,6 +92,10 @@ class Adapter:
                 args[2] = args[2].encode("latin-1")
             case "patch":
                 args[2] = [getattr(anneal.ops, op)(*rest) for op, *rest in args[2]]
+            case "delete_prefix":
+                progress = []
+                total = await settled(self.client.delete_prefix(*args, on_progress=progress.append))
+                return [vars(one) for one in [*progress, total]]
             case "batch":
                 args = [[getattr(anneal.batch, op)(*rest) for op, *rest in args]]
         return await settled(getattr(self.client, method)(*args, **options))

@@ -15,11 +15,13 @@ from anneal_client import (
     ConflictError,
     ConsistentBucket,
     CrdtBucket,
+    DeletedKeys,
     InvalidRequestError,
     LwwBucket,
     PreconditionFailedError,
     SiblingsBucket,
     WrongTypeError,
+    batch,
     ops,
 )
 
@@ -151,6 +153,43 @@ with pytest.raises(InvalidRequestError, match="snapshot=False"):
     consistent.get_many(many)
 assert consistent.get_many(many, snapshot=False) == [None] * 17
 
+# A put returns the ETag, and pages follow a cursor and fill their limit.
+for handle in [
+    ConsistentBucket(client, "pages-c"),
+    LwwBucket(client, "pages-l"),
+    SiblingsBucket(client, "pages-s", resolve=max),
+]:
+    for number in range(1, 6):
+        assert handle.put(f"k{number}", number) == client.head(handle.name, f"k{number}").etag
+    client.put(handle.name, "k1x", "no JSON")
+    pages = [handle.page(limit=2, on_invalid=lambda *_: None)]
+    while pages[-1].cursor is not None:
+        pages.append(handle.page(limit=2, cursor=pages[-1].cursor))
+    assert [[entry.value for entry in page.entries] for page in pages] == [[1, 2], [3, 4], [5]]
+    with pytest.raises(InvalidRequestError, match="invalid_value"):
+        handle.page()
+    assert handle.delete_prefix("k") == DeletedKeys(deleted=6, spared=0)
+assert tags.put("spared", ["iced"], replacing=tags.get("spared")) == tags.get("spared").etag
+
+
+async def page_and_delete_async():
+    async with AsyncClient(client.nodes, timeout=60) as anneal:
+        handle = AsyncConsistentBucket(anneal, "pages-c")
+        etag = await handle.put("k", 1)
+        assert [entry.etag for entry in (await handle.page()).entries] == [etag]
+        assert await handle.delete_prefix("k") == DeletedKeys(deleted=1, spared=0)
+
+
+asyncio.run(page_and_delete_async())
+
+# A delete by prefix reports its totals after each page.
+for numbers in (range(1000), range(1000, 1050)):
+    client.batch((batch.put("pages-l", f"many/{number}", "1") for number in numbers), server_timeout=30)
+progress = []
+assert client.delete_prefix("pages-l", "many/", on_progress=progress.append).deleted == 1050
+assert len(progress) > 1 and progress[-1] == DeletedKeys(deleted=1050, spared=0)
+assert list(client.keys("pages-l")) == []
+
 # A mirror leaves an invalid value out, and reports it once.
 skipped.clear()
 states = mixed.mirror(on_invalid=lambda key, _: skipped.append(key))
@@ -165,6 +204,8 @@ for read in [
     lambda h: h.get("k"),
     lambda h: h.get_many(["a", "b"]),
     lambda h: list(h.entries()),
+    lambda h: h.page(),
+    lambda h: h.delete_prefix("k"),
     lambda h: next(h.mirror()),
 ]:
     with pytest.raises(WrongTypeError):

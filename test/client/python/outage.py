@@ -25,6 +25,8 @@ class Node(BaseHTTPRequestHandler):
         body = problem
         if self.path.startswith("/buckets/"):
             body = {"type": "consistent", "ttl": None, "r": None, "w": None, "keys": 0, "bytes": 0}
+        elif self.path.startswith("/kv/listable?"):
+            body = {"keys": ["k"], "details": [{"key": "k", "size": 1, "siblings": 1, "context": "c"}]}
         elif self.path.startswith("/kv/batch") and b"readable" in request:
             body = {"results": [{"status": 404, "code": "not_found"}]}
         self.send_response(body.get("status", 200))
@@ -48,6 +50,8 @@ commit = bucket.atomic().put("k", 1).commit
 for call, failure, error, seconds in [
     (lambda: bucket.update("k", lambda _: 1), OUTAGE, UnavailableError, 10),
     (lambda: bucket.transaction(lambda tx: [tx.get("readable"), tx.get("k")]), OUTAGE, UnavailableError, 10),
+    (lambda: client.delete_prefix("b", "k"), OUTAGE, UnavailableError, 30),
+    (lambda: client.delete_prefix("listable", "k"), OUTAGE, OutcomeUnknownError, 30),
     (commit, OUTAGE, UnavailableError, 10),
     (commit, OUTAGE | {"applied": "unknown"}, OutcomeUnknownError, 120),
     (commit, CONFLICT, ConflictError, 120),

@@ -86,6 +86,11 @@ race(
 )
 assert recipes.last_orders("raced", 9) == [{"item": day} for day in range(6, 0, -1)]
 
+uploaded = race(*[(recipes.upload, "raced", "a.txt", "text/plain", b"abc")] * 6)
+assert [file["key"] for file in recipes.files_of("raced", 9)[0]] == sorted(uploaded, reverse=True)
+race(*[(recipes.delete_files_of, "raced")] * 3)
+assert recipes.files_of("raced", 9) == ([], None)
+
 gone, kept = race((recipes.create_tenant,), (recipes.create_tenant,))
 race(*[(recipes.save, tenant, str(key), "x") for tenant in (gone, kept) for key in range(3)])
 race((recipes.drop_tenant, gone), *[(recipes.save, gone, f"racing-{key}", "x") for key in range(5)])

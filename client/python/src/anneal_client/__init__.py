@@ -12,6 +12,7 @@ from ._atomic import (
 )
 from ._buckets import Bucket, BucketProperties, BucketType
 from ._client import Client, Lock
+from ._delete_prefix import DeletedKeys
 from ._errors import (
     AccessDeniedError,
     AnnealError,
@@ -40,9 +41,21 @@ from ._handles import (
 )
 from ._listing import Page
 from ._requests import Quorum
-from ._results import Counted, Head, Missing, Part, Patched, Read, Siblings, Value, Version, Written
+from ._results import (
+    Counted,
+    Head,
+    KeyDetails,
+    Missing,
+    Part,
+    Patched,
+    Read,
+    Siblings,
+    Value,
+    Version,
+    Written,
+)
 from ._retry import repeatable
-from ._typed import Entry
+from ._typed import Entry, EntryPage
 from ._update import DELETE_KEY, UNCHANGED, Content, NoValue, Updated
 from ._watch import DeleteEvent, Event, PutEvent, SyncedEvent
 
@@ -73,10 +86,13 @@ __all__ = [
     "CrdtBucket",
     "CursorExpiredError",
     "DeleteEvent",
+    "DeletedKeys",
     "Entry",
+    "EntryPage",
     "Event",
     "Head",
     "InvalidRequestError",
+    "KeyDetails",
     "Lock",
     "LockHeldError",
     "LockLostError",

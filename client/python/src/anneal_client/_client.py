@@ -14,7 +14,7 @@ from weakref import WeakValueDictionary
 
 import httpx
 
-from . import _buckets, _httpx, _lease, _listing, _reads, _update, _watch, _writes
+from . import _buckets, _delete_prefix, _httpx, _lease, _listing, _reads, _update, _watch, _writes
 from ._arguments import checked
 from ._caller import Caller
 from ._effects import (
@@ -76,6 +76,7 @@ class Client(BaseClient):
     wait_for_change = _method(_reads.wait_for_change)
     put = _method(_writes.put)
     delete = _method(_writes.delete)
+    delete_prefix = _method(_delete_prefix.delete_prefix)
     patch = _method(_writes.patch)
     increment = _method(_writes.increment)
     touch = _method(_writes.touch)
@@ -85,6 +86,7 @@ class Client(BaseClient):
     page = _method(_listing.page)
     keys = _iterator(_listing.keys)
     items = _iterator(_listing.items)
+    details = _iterator(_listing.details)
     watch = _iterator(_watch.watch)
     mirror = _iterator(_watch.mirror)
     buckets = _iterator(_buckets.buckets)

@@ -167,5 +167,10 @@ def _was_not_applied(code: str, status: int, problem: Mapping[str, Any]) -> bool
     return was_refused or code == "not_ready" or problem.get("stored") is False
 
 
+def as_unknown(error: AnnealError) -> OutcomeUnknownError:
+    """Converts the error of a call's last request, if an earlier request may have been applied."""
+    return OutcomeUnknownError(error.code, error.detail, error.status, error.node, error.problem)
+
+
 def invalid(detail: str, code: str = "bad_parameter") -> InvalidRequestError:
     return InvalidRequestError(code, detail)

@@ -63,7 +63,9 @@ class _Handle(Generic[V]):
     get = _method(_typed.get)
     get_many = _method(_atomic.get_many)
     entries = _iterator(_typed.entries)
+    page = _method(_typed.page)
     mirror = _iterator(_typed.mirror)
+    delete_prefix = _method(_typed.delete_prefix)
 
 
 class ConsistentBucket(_Handle[V]):
@@ -202,7 +204,9 @@ class _AsyncHandle(Generic[V]):
     get = _async_method(_typed.get)
     get_many = _async_method(_atomic.get_many)
     entries = _async_iterator(_typed.entries)
+    page = _async_method(_typed.page)
     mirror = _async_iterator(_typed.mirror)
+    delete_prefix = _async_method(_typed.delete_prefix)
 
 
 class AsyncConsistentBucket(_AsyncHandle[V]):

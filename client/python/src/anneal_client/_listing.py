@@ -8,9 +8,9 @@ from ._caller import Call, Caller
 from ._effects import Emit, Steps, Stream, T
 from ._errors import invalid
 from ._requests import Quorum, segment, with_query
-from ._results import Siblings, Value, read_of_json
+from ._results import KeyDetails, Siblings, Value, details_of_json, read_of_json
 
-_KEYS_PER_PAGE = 1000
+KEYS_PER_PAGE = 1000
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -20,6 +20,8 @@ class Page:
     keys: Sequence[str]
     items: Sequence[Value | Siblings]
     """With `values=True`, one for each key. Otherwise empty."""
+    details: Sequence[KeyDetails]
+    """With `details=True`, one for each key. Otherwise empty."""
     cursor: str | None
     """Selects the next page. It is None on the last page."""
 
@@ -35,11 +37,15 @@ def page(
     limit: int | None = None,
     cursor: str | None = None,
     values: bool = False,
+    details: bool = False,
     r: Quorum | None = None,
     sloppy: bool | None = None,
     server_timeout: float | None = None,
 ) -> Steps[Page]:
-    """Returns one page of at most `limit` keys, with the cursor of the next page."""
+    """Returns one page of at most `limit` keys, with the cursor of the next page.
+
+    `values` adds their values, and `details` adds what `head` tells about them. Pass only one of the two.
+    """
     path = with_query(
         f"/kv/{segment('bucket', bucket)}",
         server_timeout,
@@ -50,12 +56,18 @@ def page(
         cursor=cursor,
         limit=limit,
         values=values,
+        details=details or None,
         r=r,
         sloppy=sloppy,
     )
-    body = (yield from caller.call(Call("GET", path, server_timeout=server_timeout))).json("keys")
-    listed = [read_of_json(item["key"], item) for item in body.get("items", ())]
-    return Page(keys=body["keys"], items=listed, cursor=body.get("cursor"))
+    answer = yield from caller.call(Call("GET", path, server_timeout=server_timeout))
+    body = answer.json("keys", "details") if details else answer.json("keys")
+    return Page(
+        keys=body["keys"],
+        items=[read_of_json(item["key"], item) for item in body.get("items", ())],
+        details=[details_of_json(fields) for fields in body.get("details", ())],
+        cursor=body.get("cursor"),
+    )
 
 
 def keys(
@@ -120,6 +132,36 @@ def items(
     )
 
 
+def details(
+    caller: Caller,
+    bucket: str,
+    *,
+    prefix: str | None = None,
+    start: str | None = None,
+    end: str | None = None,
+    reverse: bool = False,
+    limit: int | None = None,
+    r: Quorum | None = None,
+    sloppy: bool | None = None,
+    server_timeout: float | None = None,
+) -> Stream[KeyDetails]:
+    """Works like `keys`, but yields what `head` tells about each key. It reads no large value."""
+    return _pages(
+        caller,
+        bucket,
+        limit,
+        lambda found: found.details,
+        prefix=prefix,
+        start=start,
+        end=end,
+        reverse=reverse,
+        details=True,
+        r=r,
+        sloppy=sloppy,
+        server_timeout=server_timeout,
+    )
+
+
 def _pages(
     caller: Caller,
     bucket: str,
@@ -131,7 +173,7 @@ def _pages(
         raise invalid(f"limit is {left}: it must be at least 0")
     cursor = None
     while left != 0:
-        limit = min(left or _KEYS_PER_PAGE, _KEYS_PER_PAGE)
+        limit = min(left or KEYS_PER_PAGE, KEYS_PER_PAGE)
         found: Page = yield from page(caller, bucket, limit=limit, cursor=cursor, **options)
         for item in select(found):
             yield Emit(item)

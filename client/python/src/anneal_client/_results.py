@@ -75,6 +75,21 @@ class Head(_Metadata):
     size: int
 
 
+@dataclass(frozen=True, kw_only=True)
+class KeyDetails(_Metadata):
+    """A listed key without its values.
+
+    Siblings have the attributes of the latest one, and the expiry of the one that lives longest.
+    """
+
+    key: str
+    context: str | None
+    size: int | None
+    """The bytes of all siblings. None for a document whose stored state has more than 4 KiB."""
+    siblings: int
+    """The number of values, which is above 1 after concurrent writes."""
+
+
 def _explain_attribute(result: object, name: str, reason: str) -> NoReturn:
     """Raises AttributeError. It gives the reason if the application has mistaken the result for a Value."""
     hint = f": {reason}" if name in ("value", "text", "json", "etag") else ""
@@ -244,16 +259,29 @@ def written_of_json(fields: Mapping[str, Any]) -> Written:
     )
 
 
-def _version_of(fields: Mapping[str, Any]) -> Version:
-    return Version(
-        value=b64decode(fields["value"]),
-        content_type=fields.get("contentType", _DEFAULT_TYPE),
-        meta=fields.get("meta", {}),
-        etag=fields.get("etag", "").strip('"'),
-        revision=_revision(fields.get("revision")),
-        last_modified=_iso_date(fields.get("lastModified")),
-        expires=_iso_date(fields.get("expires")),
+def details_of_json(fields: Mapping[str, Any]) -> KeyDetails:
+    return KeyDetails(
+        key=fields["key"],
+        context=fields.get("context") or None,
+        size=fields["size"],
+        siblings=fields["siblings"],
+        **_metadata_of_json(fields),
     )
+
+
+def _version_of(fields: Mapping[str, Any]) -> Version:
+    return Version(value=b64decode(fields["value"]), **_metadata_of_json(fields))
+
+
+def _metadata_of_json(fields: Mapping[str, Any]) -> _MetadataFields:
+    return {
+        "content_type": fields.get("contentType", _DEFAULT_TYPE),
+        "meta": fields.get("meta", {}),
+        "etag": fields.get("etag", "").strip('"'),
+        "revision": _revision(fields.get("revision")),
+        "last_modified": _iso_date(fields.get("lastModified")),
+        "expires": _iso_date(fields.get("expires")),
+    }
 
 
 def _revision(text: str | None) -> int | None:

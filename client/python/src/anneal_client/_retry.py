@@ -9,7 +9,8 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar, cast
 
-from ._errors import AnnealError, ConflictError, OutcomeUnknownError, invalid
+from ._effects import Sleep, Steps, T
+from ._errors import AnnealError, ConflictError, as_unknown, invalid
 
 F = TypeVar("F", bound=Callable[..., Any])
 RETRY_SECONDS = 120
@@ -40,8 +41,7 @@ class Retries:
             self._pause = min(2 * self._pause, _LONGEST_PAUSE_SECONDS)
             return random.uniform(0, self._pause) + wait
         if self.may_be_applied and not error.may_be_applied:
-            fields = (error.code, error.detail, error.status, error.node, error.problem)
-            raise OutcomeUnknownError(*fields) from error
+            raise as_unknown(error) from error
         raise error
 
 
@@ -84,6 +84,16 @@ def kept_losing(refusal: AnnealError, key: object) -> ConflictError:
     """Returns the error of an update or a transaction that has lost every race until its time was over."""
     detail = f"other clients kept changing the key {key!r}"
     return ConflictError("conflict", detail, 409, refusal.node, {**refusal.problem, "key": key})
+
+
+def repeating(attempt: Callable[[], Steps[T]]) -> Steps[T]:
+    """Repeats an operation of the client by the rule of `repeatable`."""
+    retries = Retries(_REPEAT_SECONDS)
+    while True:
+        try:
+            return (yield from attempt())
+        except AnnealError as error:
+            yield Sleep(retries.pause_after(error, may_retry=error.is_transient))
 
 
 def repeatable(function: F) -> F:

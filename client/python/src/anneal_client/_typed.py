@@ -10,9 +10,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Concatenate, Generic, ParamSpec, TypeAlias, TypeVar
 
-from . import _buckets, _listing, _reads, _update, _watch, _writes, batch
+from . import _buckets, _delete_prefix, _listing, _reads, _update, _watch, _writes, batch
 from ._buckets import BucketType
 from ._caller import Caller
+from ._delete_prefix import DeletedKeys, OnProgress
 from ._edit import oldest_first
 from ._effects import Emit, Sleep, Steps, Stream, T
 from ._errors import (
@@ -52,6 +53,15 @@ class Entry(Generic[V]):
     """The causal context of the values that were read. It is None in a consistent bucket."""
     etag: str
     """In a consistent bucket, it changes with each write. Pass it as `if_match`, or the entry to `check`."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class EntryPage(Generic[V]):
+    """One page of the entries of a range."""
+
+    entries: Sequence[Entry[V]]
+    cursor: str | None
+    """Selects the next page of the same range. It is None on the last page."""
 
 
 @dataclass(kw_only=True)
@@ -118,6 +128,16 @@ class Typed(Generic[V]):
         value = self.merged(read.key, self.values_of(read.key, versions))
         first = versions[0]
         return Entry(key=read.key, value=value, expires=first.expires, context=read.context, etag=first.etag)
+
+    def valid_entry_of(self, read: Value | Siblings, on_invalid: OnInvalid | None) -> Entry[V] | None:
+        """Like `entry_of`. With `on_invalid`, it reports an invalid value there, and returns None."""
+        try:
+            return self.entry_of(read)
+        except InvalidRequestError as error:
+            if on_invalid is None:
+                raise
+            on_invalid(read.key, error)
+            return None
 
     def ttl_or(self, given: Ttl | None) -> Ttl | None:
         return self.ttl if given is None else given
@@ -303,6 +323,24 @@ def delete_seen(
     )
 
 
+def delete_prefix(
+    bucket: Typed[V],
+    prefix: str,
+    *,
+    on_progress: OnProgress | None = None,
+    r: Quorum | None = None,
+    w: Quorum | None = None,
+    sloppy: bool | None = None,
+) -> Steps[DeletedKeys]:
+    """Deletes the keys with a prefix. `Client.delete_prefix` has the rules."""
+    yield from check_type(bucket)
+    return (
+        yield from _delete_prefix.delete_prefix(
+            bucket.caller, bucket.name, prefix, on_progress=on_progress, r=r, w=w, sloppy=sloppy
+        )
+    )
+
+
 def _context_of(replacing: Entry[V], key: str) -> str | None:
     if replacing.key != key:
         raise invalid(f"`replacing` is an entry of the key {replacing.key!r}: pass one of the key {key!r}")
@@ -332,14 +370,10 @@ def entries(
     def convert(read: Value | Siblings) -> Entry[V] | None:
         nonlocal skipped, last
         last = read.key
-        try:
-            return bucket.entry_of(read)
-        except InvalidRequestError as error:
-            if on_invalid is None:
-                raise
+        entry = bucket.valid_entry_of(read, on_invalid)
+        if entry is None:
             skipped += 1
-            on_invalid(read.key, error)
-            return None
+        return entry
 
     while True:
         items = _listing.items(
@@ -359,6 +393,44 @@ def entries(
         # Skipped keys do not count towards the limit, because a short page would look like the end.
         limit, skipped = skipped, 0
         start, end = (start, last) if reverse else (last + "\0", end)
+
+
+def page(
+    bucket: Typed[V],
+    *,
+    prefix: str | None = None,
+    start: str | None = None,
+    end: str | None = None,
+    reverse: bool = False,
+    limit: int = 100,
+    cursor: str | None = None,
+    on_invalid: OnInvalid | None = None,
+    r: Quorum | None = None,
+    sloppy: bool | None = None,
+) -> Steps[EntryPage[V]]:
+    """Returns up to `limit` entries, with the cursor of the next page. Only the last page has fewer.
+
+    It treats an invalid value as `entries` does.
+    """
+    yield from check_type(bucket)
+    valid: list[Entry[V]] = []
+    while True:
+        found = yield from _listing.page(
+            bucket.caller,
+            bucket.name,
+            prefix=prefix,
+            start=start,
+            end=end,
+            reverse=reverse,
+            limit=limit - len(valid),
+            cursor=cursor,
+            values=True,
+            r=r,
+            sloppy=sloppy,
+        )
+        valid += [entry for read in found.items if (entry := bucket.valid_entry_of(read, on_invalid))]
+        if (cursor := found.cursor) is None or len(valid) >= limit:
+            return EntryPage(entries=valid, cursor=cursor)
 
 
 def mirror(
@@ -415,16 +487,19 @@ def put(
     ttl: Ttl | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
-) -> Steps[None]:
-    """Stores a value."""
-    yield from _store(bucket, key, value, ttl, w=w, sloppy=sloppy)
+) -> Steps[str]:
+    """Stores a value, and returns its ETag."""
+    return _store(bucket, key, value, ttl, w=w, sloppy=sloppy)
 
 
 def put_if(
     bucket: Typed[V], key: str, value: V, *, if_match: str | None = None, ttl: Ttl | None = None
-) -> Steps[None]:
-    """Stores a value. With `if_match`, it raises PreconditionFailedError unless the key has that ETag."""
-    yield from _store(bucket, key, value, ttl, if_match=if_match)
+) -> Steps[str]:
+    """Stores a value, and returns its ETag.
+
+    With `if_match`, it raises PreconditionFailedError unless the key has that ETag.
+    """
+    return _store(bucket, key, value, ttl, if_match=if_match)
 
 
 def put_merging(
@@ -436,10 +511,11 @@ def put_merging(
     ttl: Ttl | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
-) -> Steps[None]:
+) -> Steps[str]:
     """Stores a value in place of the entry `replacing`, which an earlier read has returned.
 
     Without that entry, the write has seen no value, so the resolver merges it with the present ones.
+    It returns the ETag of the stored value.
     """
     if replacing is not None:
         # If many puts have replaced the same entry, this one merges what they have left.
@@ -449,7 +525,7 @@ def put_merging(
     # The resolver might hide a value that the handle cannot return.
     bucket.encode(key, value)
     # The read needs no more replicas than the write. A value that it misses stays as a sibling.
-    yield from _change(
+    _, etag = yield from _change(
         bucket,
         key,
         lambda held: bucket.merged(key, [*held, value]),
@@ -458,14 +534,16 @@ def put_merging(
         w=w,
         sloppy=sloppy,
     )
+    return etag
 
 
-def _store(bucket: Typed[V], key: str, value: V, ttl: Ttl | None, **options: Any) -> Steps[None]:
+def _store(bucket: Typed[V], key: str, value: V, ttl: Ttl | None, **options: Any) -> Steps[str]:
     data = bucket.encode(key, value)
     ttl = bucket.ttl_or(ttl)
-    yield from write(
+    written = yield from write(
         bucket, _writes.put, key, data, ttl=ttl, content_type=_JSON, bucket_type=bucket.type, **options
     )
+    return written.etag
 
 
 def create(bucket: Typed[V], key: str, value: V, *, ttl: Ttl | None = None) -> Steps[bool]:
@@ -500,7 +578,8 @@ def update(
         return updater(bucket.merged(key, held) if held else None)
 
     options: dict[str, Any] = {"meta": meta, "retry_for": retry_for, "r": r, "w": w, "sloppy": sloppy}
-    return (yield from _change(bucket, key, compute, ttl, content_type, **options))
+    value, _ = yield from _change(bucket, key, compute, ttl, content_type, **options)
+    return value
 
 
 def _change(
@@ -510,7 +589,8 @@ def _change(
     ttl: Ttl | None,
     content_type: str | None = None,
     **options: Any,
-) -> Steps[V | None]:
+) -> Steps[tuple[V | None, str]]:
+    """Returns the value that the key then has, and the ETag of its write, which is empty without a put."""
     kept: list[Version] = []
 
     def merge(versions: list[Version]) -> _update.Content | NoValue:
@@ -532,8 +612,8 @@ def _change(
         **options,
     )
     if updated is None:
-        return bucket.merged(key, bucket.values_of(key, kept)) if kept else None
-    return bucket.decode(key, updated.value)
+        return (bucket.merged(key, bucket.values_of(key, kept)) if kept else None), ""
+    return bucket.decode(key, updated.value), updated.etag
 
 
 def increment(bucket: Typed[V], key: str, by: int = 1, *, ttl: Ttl | None = None) -> Steps[int]:

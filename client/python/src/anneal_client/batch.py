@@ -74,8 +74,21 @@ def delete(
     context: str | None = None,
     if_match: str | None = None,
     if_none_match: str | None = None,
+    only_seen: bool = False,
 ) -> Operation[Written]:
-    fields = _fields("delete", bucket, key, context=context, ifMatch=if_match, ifNoneMatch=if_none_match)
+    """With `only_seen` and a `context`, an lww or crdt bucket refuses the delete if the key has changed.
+
+    The result is then a PreconditionFailedError.
+    """
+    fields = _fields(
+        "delete",
+        bucket,
+        key,
+        context=context,
+        ifMatch=if_match,
+        ifNoneMatch=if_none_match,
+        onlySeen=only_seen or None,
+    )
     return Operation(fields, written_of_json)
 
 
