@@ -1,17 +1,48 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { existsSync } from 'node:fs'
-import { test } from 'node:test'
+import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { type TestContext, test } from 'node:test'
 import { program } from '../processes/harness/program.ts'
 
 const oldNode = process.env['TEST_OLD_NODE'] ?? '/usr/bin/node'
-const runOld = (...args: string[]) => spawnSync(oldNode, args, { encoding: 'utf8' })
+const run = (node: string, ...args: string[]) => spawnSync(node, args, { encoding: 'utf8' })
+
+/** Makes a package that has the program's first file, but no bundle. Returns its folder. */
+function packageWithoutBundle(t: TestContext): string {
+  const folder = mkdtempSync(join(tmpdir(), 'anneal-package-'))
+  t.after(() => rmSync(folder, { recursive: true }))
+  cpSync(program, join(folder, 'bin/anneal.js'))
+  writeFileSync(join(folder, 'package.json'), '{"type":"module"}')
+  return folder
+}
 
 test('the system Node.js gets an error if it is too old', { skip: !existsSync(oldNode) }, (t) => {
-  const { stdout } = runOld('--version')
+  const { stdout } = run(oldNode, '--version')
   const [major = 0, minor = 0] = stdout.slice(1).split('.').map(Number)
   if (major > 22 || (major === 22 && minor >= 18)) return t.skip(`${stdout.trim()} is not old`)
-  const ended = runOld(program, '--help')
-  assert.equal(ended.status, 1)
-  assert.match(ended.stderr, /^anneal: Node\.js 22\.18 or later is needed, this is v.*\n$/)
+  const inCheckout = run(oldNode, program, '--help')
+  const installed = run(oldNode, join(packageWithoutBundle(t), 'bin/anneal.js'), '--help')
+  for (const ended of [inCheckout, installed]) {
+    assert.equal(ended.status, 1)
+    assert.match(ended.stderr, /^anneal: Node\.js 22\.18 or later is needed, this is v.*\n$/)
+  }
+  assert.match(inCheckout.stderr, /; after `npm ci`/)
+  assert.match(installed.stderr, /; install a newer Node\.js/)
+  assert.doesNotMatch(installed.stderr, /npm/)
+})
+
+test('a program that cannot be loaded advises `npm ci` only in a checkout', (t) => {
+  const folder = packageWithoutBundle(t)
+  const lastLine = () => {
+    const { status, stderr } = run(process.execPath, join(folder, 'bin/anneal.js'), '--help')
+    assert.equal(status, 1)
+    assert.match(stderr, /^anneal: the program cannot be loaded/)
+    return stderr.trimEnd().split('\n').at(-1)
+  }
+  assert.equal(lastLine(), 'anneal: the installation may be incomplete; install Anneal again')
+  mkdirSync(join(folder, 'deploy'))
+  writeFileSync(join(folder, 'deploy/refresh-bundle.js'), 'export function refreshBundle() {}')
+  assert.equal(lastLine(), 'anneal: run `npm ci` in the checkout to install the dependencies')
 })
