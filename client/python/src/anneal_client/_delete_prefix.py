@@ -47,7 +47,7 @@ def delete_prefix(
     errors. The call is not atomic, so an error may leave some keys. Call it again to delete those.
     """
     if not prefix:
-        raise invalid("the prefix is empty: to delete all keys, drop the bucket")
+        raise invalid("the prefix is empty: name one, or drop the bucket, which deletes all its keys")
     options: dict[str, Any] = {"r": r, "sloppy": sloppy, "server_timeout": server_timeout}
     read_page = partial(page, caller, bucket, prefix=prefix, limit=KEYS_PER_PAGE, **options)
     total, cursor, has_begun = DeletedKeys(deleted=0, spared=0), None, False
