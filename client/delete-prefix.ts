@@ -54,20 +54,47 @@ export async function deletePrefix(
   checkOptions(options, ...callOptions, 'r', 'w', 'onProgress')
   const { onProgress, w, ...reading } = options
   let total: DeletedKeys = { deleted: 0, spared: 0 }
-  for (let cursor: string | undefined; ; ) {
-    const range = { ...reading, prefix, cursor, limit: keysPerPage }
-    const page = await retry(() => client.list(bucket, { ...range, details: true }))
-    const operations = (page.details ?? []).map((listed) => deleteOf(bucket, listed))
-    for (let at = 0; at < operations.length; at += keysPerBatch)
-      await runAll(client, operations.slice(at, at + keysPerBatch), { ...reading, w })
-    if (operations.length > 0) {
-      // The results cannot tell what is left: a sibling survives a delete, and a repeat may fail because of its first attempt.
-      const left = new Set((await retry(() => client.list(bucket, range))).keys)
-      const spared = page.keys.filter((key) => left.has(key)).length
-      total = { deleted: total.deleted + page.keys.length - spared, spared: total.spared + spared }
-      onProgress?.(total)
+  let hasBegun = false
+  try {
+    for (let cursor: string | undefined; ; ) {
+      const range = { ...reading, prefix, limit: keysPerPage }
+      const page = await retry(() => client.list(bucket, { ...range, cursor, details: true }))
+      const operations = (page.details ?? []).map((listed) => deleteOf(bucket, listed))
+      if (operations.length > 0) {
+        hasBegun = true
+        for (let at = 0; at < operations.length; at += keysPerBatch)
+          await runAll(client, operations.slice(at, at + keysPerBatch), { ...reading, w })
+        const spared = await countLeft(client, bucket, page.keys, range)
+        const deleted = page.keys.length - spared
+        total = { deleted: total.deleted + deleted, spared: total.spared + spared }
+        onProgress?.(total)
+      }
+      if (page.cursor === null) return total
+      cursor = page.cursor
     }
-    if (page.cursor === null) return total
+  } catch (error) {
+    if (error instanceof AnnealClientError) error.mayBeApplied ||= hasBegun
+    throw error
+  }
+}
+
+/**
+ * Counts the keys of a page that still have a value. The results of the deletes cannot tell: a sibling survives a delete,
+ * and a repeat may fail because of its first attempt.
+ */
+async function countLeft(
+  client: Calls,
+  bucket: string,
+  keys: readonly string[],
+  options: ListOptions
+): Promise<number> {
+  const range = { ...options, start: keys[0], end: `${keys.at(-1)}\0` }
+  const listed = new Set(keys)
+  let left = 0
+  for (let cursor: string | undefined; ; ) {
+    const page = await retry(() => client.list(bucket, { ...range, cursor }))
+    left += page.keys.filter((key) => listed.has(key)).length
+    if (page.cursor === null) return left
     cursor = page.cursor
   }
 }

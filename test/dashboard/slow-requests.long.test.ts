@@ -20,9 +20,10 @@ before(async () => {
   shop = await createToken(second, 'shop', { role: 'write', buckets: ['cart'] })
   const url = `redis://${second.settings.redis}`
   const redis = await createClient({ url, password: rootToken }).connect()
+  const batch = { operations: [{ op: 'put', bucket: 'cart', key: 'list', value: 'bWlsaw==' }] }
   for (let i = 0; i < 5; i++) {
     await redis.incr('n')
-    await redis.rename('n', 'renamed')
+    await ask(second, shop, 'POST /kv/batch', batch)
     await ask(second, shop, `PUT /kv/cart/${i}`, 'milk')
   }
   redis.destroy()
@@ -34,7 +35,7 @@ test('the command line shows the slow requests of other members, and names a mem
   const env = { ANNEAL_TOKEN: rootToken, ANNEAL_NODE: cluster.node(1).url }
   const { stdout, exitCode } = await runAnneal(['slow'], { env })
   assert.match(String(stdout), /n2 +put +cart +shop +204 +\d+ ms +(-|.*n\d)/)
-  assert.match(String(stdout), /n2 +batch +redis-0 +root +200 +\d+ ms +(-|.*n\d)/)
+  assert.match(String(stdout), /n2 +batch +cart +shop +200 +\d+ ms +(-|.*n\d)/)
   assert.match(String(stdout), /n2 +redisWrite +redis-0 +root +200 +\d+ ms +(-|.*n\d)/)
   assert.match(String(stdout), /no answer from n3/)
   assert.equal(exitCode, 3)
