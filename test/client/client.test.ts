@@ -123,7 +123,7 @@ test('responses from another kind of server are errors', async (t) => {
 test('invalid arguments are rejected before anything is sent', async (t) => {
   const node = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c1'))
   const client = new AnnealClient({ nodes: [node.url] })
-  const strange: unknown[] = [undefined, null, 1, { a: 1 }, ['a'], new ArrayBuffer(3)]
+  const strange: unknown[] = [undefined, null, 1, { a: 1 }, ['a'], new Map()]
   for (const value of strange as string[]) {
     const refused = await failureOf(client.put('b', 'k', value))
     assert.match(refused.message, /a value is a string, a Uint8Array or an ArrayBuffer/)

@@ -20,7 +20,7 @@ before(async () => {
   shop = await createToken(second, 'shop', { role: 'write', buckets: ['cart'] })
   const url = `redis://${second.settings.redis}`
   const redis = await createClient({ url, password: rootToken }).connect()
-  const batch = { operations: [{ op: 'put', bucket: 'cart', key: 'list', value: 'bWlsaw==' }] }
+  const batch = { ops: [{ op: 'put', bucket: 'cart', key: 'list', value: 'bWlsaw==' }] }
   for (let i = 0; i < 5; i++) {
     await redis.incr('n')
     await ask(second, shop, 'POST /kv/batch', batch)
