@@ -7,7 +7,9 @@ const prefixOf = (user: string) => `${encodeURIComponent(user)}/`
 /** Stores a file under a new key, so that a retry does no harm. The bucket `files` has the type `lww`. */
 export async function upload(client: AnnealClient, user: string, file: File): Promise<string> {
   const key = `${prefixOf(user)}${new Date().toISOString()}/${crypto.randomUUID()}`
-  await retry(() => client.put('files', key, file, { meta: { name: file.name } }))
+  // Metadata travels in headers, which cannot hold every name.
+  const meta = { name: encodeURIComponent(file.name) }
+  await retry(() => client.put('files', key, file, { meta }))
   return key
 }
 
@@ -16,7 +18,13 @@ export async function filesOf(client: AnnealClient, user: string, limit: number,
   const range = { prefix: prefixOf(user), reverse: true, details: true, limit, cursor }
   const page = await retry(() => client.list('files', range))
   const files = (page.details ?? []).map(({ key, size, contentType, lastModified, meta }) => {
-    return { key, name: meta.get('name'), size, contentType, lastModified }
+    return {
+      key,
+      name: decodeURIComponent(meta.get('name') ?? ''),
+      size,
+      contentType,
+      lastModified
+    }
   })
   return { files, cursor: page.cursor }
 }

@@ -32,7 +32,10 @@ export function registerLs(program: CliCommand): void {
     .option('--end <key>', 'only keys before this one')
     .option('--reverse', 'begin with the greatest key')
     .option('--limit <count>', 'at most this many keys', wholeNumber(1, 1e9))
-    .option('-l, --long', 'also show the size, the times, the siblings, the ETag and the type')
+    .option(
+      '-l, --long',
+      'also show the size, the times, the siblings, the ETag and the type; a document above 4 KiB has no size'
+    )
     .addOption(quorumOption('r'))
     .clusterAction(printKeys)
 }

@@ -43,7 +43,8 @@ export function tookText(job: { startedAt: string; finishedAt: string | null }):
   return durationText(Math.max(0, Date.parse(job.finishedAt) - Date.parse(job.startedAt)) / 1000)
 }
 
-/** Shortens an ETag to the characters that tell versions apart. */
+/** Shortens an ETag to the characters that tell versions apart. A revision has more than the 16 of a hash, and differs at its end. */
 export function shortEtag(etag: string): string {
-  return etag.replaceAll('"', '').slice(0, 10)
+  const bare = etag.replaceAll('"', '')
+  return bare.length > 16 ? bare : bare.slice(0, 10)
 }

@@ -41,7 +41,10 @@ export function checkRequest(call: HttpCall): void {
   try {
     if (queryAt >= 0) decodeURIComponent(url.slice(queryAt))
   } catch {
-    throw new AnnealError('bad_parameter', 'the query is not percent-encoded UTF-8')
+    throw new AnnealError(
+      'bad_parameter',
+      'the query is not percent-encoded UTF-8: encode each value with encodeURIComponent, so that % becomes %25'
+    )
   }
   call.checkHost()
   const { allowedHosts, cors } = http.environment.config.http

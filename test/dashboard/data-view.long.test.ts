@@ -68,6 +68,37 @@ describe('the data view of the dashboard', { skip: noBrowser }, () => {
     assert.deepEqual(await stored('siblings', 'k'), ['three', 'two'])
   })
 
+  for (const type of ['siblings', 'consistent']) {
+    test(`says that the open key of a ${type} bucket has changed, and shows the new version on request`, async () => {
+      const bucket = `changing-${type}`
+      await sendJson(url, 'PUT', `/buckets/${bucket}`, { type })
+      await put(bucket, 'k', 'one')
+      await visit({ bucket, key: 'k' })
+      await shows('.value pre', /one/)
+      await shows('#keys-live', /Live/)
+      const versionShown = async () =>
+        /version \w+/.exec(String(await page.locator('.value').first().textContent()))?.[0]
+      const before = await versionShown()
+      await put(bucket, 'k', 'two')
+      await shows('#key-changed', /has changed since it was read/)
+      await button('Read it again').click()
+      await shows('.value pre', /two/)
+      assert.notEqual(await versionShown(), before)
+      await confirm('#delete-key')
+      await shows('#key-state', /^The key has no value\.$/)
+      for (const value of ['three', 'four']) await put(bucket, 'k', value)
+      await shows('#key-changed', /has changed/)
+      await button('Read it again').click()
+      await shows('.value pre', /four/)
+      await button('Edit').first().click()
+      await page.fill('#edit-text', 'mine')
+      await button('Save').click()
+      await shows('#toast', /^Saved\./)
+      await shows('#keys', /4 bytes/)
+      await page.locator('#key-changed').waitFor({ state: 'detached' })
+    })
+  }
+
   test('does not call a key deleted if it cannot read it again', async () => {
     await put('unread', 'k', 'x')
     await visit({ bucket: 'unread', key: 'k' })

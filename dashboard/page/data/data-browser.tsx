@@ -89,6 +89,7 @@ export function DataBrowser({
           current={openKey.shown?.name}
           onOpen={open}
           onReset={onBucketReset}
+          onChange={openKey.noteChange}
         />
         <KeyCard snapshot={snapshot} openKey={openKey} />
       </div>

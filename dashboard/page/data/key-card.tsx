@@ -56,6 +56,7 @@ export function KeyCard({
         <KeyActions openKey={openKey} />
       </div>
       <div id="key-state" aria-live="polite">
+        <ChangeNotice openKey={openKey} />
         {shown && <KeyState shown={shown} />}
       </div>
       <div id="values">
@@ -121,6 +122,21 @@ function KeyActions({ openKey: { shown, reread } }: { openKey: KeyController }) 
         Delete…
       </button>
     </div>
+  )
+}
+
+/** Says that what is shown is out of date. */
+function ChangeNotice({ openKey: { shown, reread } }: { openKey: KeyController }) {
+  const { content, watchedEtag } = shown ?? {}
+  if (content === undefined || watchedEtag === undefined || watchedEtag === content.etag)
+    return null
+  return (
+    <p id="key-changed">
+      <Mark tone="warn" text="The key has changed since it was read." />{' '}
+      <button type="button" onClick={() => void reread()}>
+        Read it again
+      </button>
+    </p>
   )
 }
 

@@ -35,7 +35,7 @@ export function KeyReplicas(props: { inspection: KeyStatus; isDocument: boolean 
             <TableRow
               key={etag}
               cells={[
-                <code title={etag}>{areRevisions ? etag : shortEtag(etag)}</code>,
+                <code title={etag}>{shortEtag(etag)}</code>,
                 ...replicas.map((replica) => <HeldVersion replica={replica} etag={etag} />)
               ]}
             />

@@ -18,6 +18,8 @@ export interface KeyContent {
   /** The siblings, the latest first. Empty if the key has no value. */
   readonly values: readonly Sibling[]
   readonly context: string
+  /** The ETag that stands for all values; null if there is none. */
+  readonly etag: string | null
   readonly isConsistent: boolean
 }
 
@@ -38,6 +40,7 @@ export async function fetchKeyContent({ bucket, key }: KeyAddress): Promise<KeyC
   return {
     values: values.toSorted((a, b) => b.lastModified.localeCompare(a.lastModified)),
     context: result.context ?? '',
+    etag: values.length === 0 ? null : (result.etag ?? null),
     // In a consistent bucket, a value has a revision, and an error says that nothing was applied.
     isConsistent: (result.revision ?? result['applied']) !== undefined
   }

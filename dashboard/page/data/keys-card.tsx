@@ -27,6 +27,7 @@ interface KeysCardProps {
   current: KeyAddress | undefined
   onOpen: (bucket: string, key: string) => void
   onReset: () => void
+  onChange: (name: KeyAddress, etag: string | null) => void
 }
 
 export function KeysCard(props: KeysCardProps) {
@@ -89,14 +90,20 @@ function detailsText({ size, contentType, siblings, lastModified, expires }: Key
     .join('\n')
 }
 
-function useLiveKeyList({ selection, isShown, reloadOn, onReset }: KeysCardProps) {
+function useLiveKeyList(props: KeysCardProps) {
+  const { selection, isShown, reloadOn } = props
   const [state, onState] = useState<KeyListState>({ page: null, error: '', watch: 'starting' })
-  // The list outlives a render, and must call the listener of the latest one.
-  const latestOnReset = useRef(onReset)
-  latestOnReset.current = onReset
+  // The list outlives a render, and must call the listeners of the latest one.
+  const latest = useRef(props)
+  latest.current = props
   const [list] = useState(
     () =>
-      selection && new LiveKeyList(selection, { onState, onReset: () => latestOnReset.current() })
+      selection &&
+      new LiveKeyList(selection, {
+        onState,
+        onReset: () => latest.current.onReset(),
+        onChange: (key, etag) => latest.current.onChange({ bucket: selection.bucket, key }, etag)
+      })
   )
   // A browser opens at most six connections to a node, so the watches of hidden tabs would block the requests of the visible one.
   const isVisible = useTabVisible() && isShown

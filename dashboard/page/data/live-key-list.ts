@@ -18,6 +18,8 @@ interface KeyListListener {
   onState(state: KeyListState): void
   /** The bucket was dropped or got a new type. */
   onReset(): void
+  /** A key was written, and has this ETag now. Null stands for a delete. */
+  onChange(key: string, etag: string | null): void
 }
 
 const retryMsMin = 1000
@@ -116,7 +118,10 @@ export class LiveKeyList {
       if (event.type === 'synced') {
         this.#update({ watch: 'live' })
         void this.list()
-      } else this.#listAfter(listDelayMs)
+      } else {
+        this.#listener.onChange(event.key, event.type === 'put' ? event.etag : null)
+        this.#listAfter(listDelayMs)
+      }
       const nowMs = performance.now()
       if (nowMs > period.endMs) period = { endMs: nowMs + periodMs, events: 0 }
       if (++period.events > eventsPerPeriodMax) return 'busy'

@@ -17,6 +17,8 @@ export interface ShownKey {
   readonly inspectionError?: string | undefined
   readonly content?: KeyContent
   readonly contentError?: string | undefined
+  /** The ETag of the latest change that a watch has reported, or null if that was a delete. */
+  readonly watchedEtag?: string | null
 }
 
 export interface KeyController {
@@ -27,6 +29,8 @@ export interface KeyController {
   reread(): Promise<KeyContent | null>
   /** Changes what is shown, unless another read has started since this render. */
   update(change: Partial<ShownKey>): void
+  /** Notes that some key has changed. The values that are shown stay until the user asks for the new ones. */
+  noteChange(name: KeyAddress, etag: string | null): void
 }
 
 /**
@@ -76,7 +80,9 @@ export function useOpenKey(isVisible: boolean, onWritten: () => void): KeyContro
       onWritten()
       return content
     },
-    update: (change) => updateIf(shown?.name, change)
+    update: (change) => updateIf(shown?.name, change),
+    noteChange: (name, watchedEtag) =>
+      setShown((now) => (now !== null && isSameKey(now.name, name) ? { ...now, watchedEtag } : now))
   }
 }
 
