@@ -1,3 +1,5 @@
+import { cleanSecret } from './typed-text.ts'
+
 export const redacted = '[redacted]'
 
 /** The shortest secret that is redacted. A shorter one would also match ordinary words. */
@@ -25,6 +27,7 @@ export function registerSecret(secret: string | null | undefined): void {
   if (typeof secret !== 'string' || secret.length < secretCharactersMin) return
   const forms = [
     secret,
+    cleanSecret(secret) || secret,
     encodeURIComponent(secret.toWellFormed()),
     JSON.stringify(secret).slice(1, -1)
   ]

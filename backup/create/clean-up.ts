@@ -8,6 +8,9 @@ import { type FilePath, filesAtOnce, type Target } from '../target/target.ts'
 import type { BackupRun } from './backup-run.ts'
 import { notKept } from './retention-rule.ts'
 
+const versionedNote =
+  'the bucket is versioned, so the deleted files still take their space: give it a lifecycle rule that expires noncurrent versions and removes expired delete markers'
+
 /** Deletes the backups that are not kept, then the files that no backup needs. Returns what remains. */
 export async function cleanUp(run: BackupRun, found: Inventory): Promise<Inventory> {
   const { archive, source, lock, job } = run
@@ -30,6 +33,7 @@ export async function cleanUp(run: BackupRun, found: Inventory): Promise<Invento
     job.signal.throwIfAborted()
     await target.remove(path)
   })
+  if (target.keepsDeleted) job.note(versionedNote)
   return { ...inventory, packs: await target.list('packs') }
 }
 

@@ -1,4 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
+import { cleanSecret } from '../../core/typed-text.ts'
+import { mayBeBackupKey } from '../format/encryption.ts'
 
 /** A variable or a placeholder that nothing has replaced, or the bare name of a variable. */
 const placeholder =
@@ -12,7 +14,13 @@ const fileExtension = /\.[a-z][a-z0-9]{1,5}$/
  *
  * Errors: `bad_parameter`. The message does not quote the text.
  */
-export function checkNewBackupKey(key: string): void {
+export function checkNewBackupKey(given: string): void {
+  const key = cleanSecret(given)
+  if (!mayBeBackupKey(key))
+    throw new AnnealError(
+      'bad_parameter',
+      'the backup key must have at least 32 characters besides white space, so no backup was made'
+    )
   if (!placeholder.test(key) && !isPath(key)) return
   throw new AnnealError(
     'bad_parameter',

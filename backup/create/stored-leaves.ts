@@ -7,7 +7,7 @@ import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
 import { numberOf } from '../format/archive.ts'
 import { type BackupManifest, bytesOfPacks, noPack } from '../format/manifest.ts'
 import { type PackFile, type PackIndex, packNamePattern, readIndex } from '../format/pack.ts'
-import { hasFile } from '../target/target.ts'
+import { ArchivedFile, hasFile } from '../target/target.ts'
 import type { BackupRun } from './backup-run.ts'
 
 /** The share of current rows below which a pack is not used again, so that retention can free it. */
@@ -59,6 +59,8 @@ export class StoredLeaves {
     const leftOver = [...files.keys().filter(isLeftOver)]
     if (packs.length + leftOver.length > packsMax) return
     const damaged = await archive.target.list('damaged')
+    // A backup must open with the clean form of its key alone.
+    const current = { ...archive, envelope: archive.envelope.forCleanKey() }
     /** Returns the index of a pack, or null if this backup cannot use the pack. */
     const read = async (pack: PackFile): Promise<PackIndex | null> => {
       job.signal.throwIfAborted()
@@ -66,10 +68,10 @@ export class StoredLeaves {
         checkInput(!damaged.has(pack.name), 'a check has found damage')
         checkInput(files.has(pack.name), 'it is missing')
         checkInput(hasFile(files, pack.name, pack.bytes), 'its size has changed')
-        const index = await readIndex(archive, pack)
+        const index = await readIndex(current, pack)
         return index.partitions === this.#partitions ? index : null
       } catch (thrown) {
-        if (!(thrown instanceof DecodeError)) throw thrown
+        if (!(thrown instanceof DecodeError || thrown instanceof ArchivedFile)) throw thrown
         job.note(`packs/${pack.name} is not used again: ${thrown.message}`)
         return null
       }

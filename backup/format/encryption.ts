@@ -2,6 +2,7 @@ import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:cr
 import { type ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { AnnealError, checkInput, DecodeError } from '../../core/errors.ts'
 import { checksum64, checksumBytes } from '../../core/hash.ts'
+import { cleanSecret } from '../../core/typed-text.ts'
 
 const plainFormat = 0x01
 const encryptedFormat = 0x02
@@ -13,6 +14,11 @@ const keyCharactersMin = 32
 /** Each key encrypts one message, so the nonce need not vary. */
 const iv = new Uint8Array(12)
 
+interface KeyForm {
+  readonly key: string
+  readonly id: Buffer
+}
+
 /** The part is encrypted with another key, or only one of the part and the reader has a key. */
 export class KeyMismatch extends DecodeError {}
 
@@ -23,11 +29,13 @@ export class KeyMismatch extends DecodeError {}
  *   encrypted   0x02 | key id 8 | salt 32 | AES-256-GCM of the frame, with its tag
  *
  * The AES key is HKDF-SHA256(the operator's key, salt, place). `place` names the file and the part within it, so a part
- * cannot be moved.
+ * cannot be moved. A part is sealed with the `cleanSecret` of the key. Releases up to 0.8.0 took the key as it was given, so
+ * that form opens a part too.
  */
 export class Envelope {
   readonly #key: string | null
-  readonly #keyId: Buffer
+  /** The clean key and the given one, by their ids. */
+  readonly #forms: readonly [KeyForm, KeyForm]
   readonly #randomSalt: (length: number) => Uint8Array
 
   /** Errors: `bad_parameter` for a short key. */
@@ -38,7 +46,15 @@ export class Envelope {
     }
     this.#key = key
     this.#randomSalt = randomSalt
-    this.#keyId = Buffer.from(hkdfSync('sha256', key ?? '', '', 'anneal backup key id', keyIdBytes))
+    this.#forms = [formOf(cleanSecret(key ?? '')), formOf(key ?? '')]
+  }
+
+  /** Returns an envelope that opens only what this one seals. */
+  forCleanKey(): Envelope {
+    const [clean] = this.#forms
+    return this.#key === null || this.#key === clean.key
+      ? this
+      : new Envelope(clean.key, this.#randomSalt)
   }
 
   get isEncrypted(): boolean {
@@ -50,8 +66,9 @@ export class Envelope {
     if (this.#key === null)
       return writer.uint8(plainFormat).bytes(frame).bytes(checksumOf(place, frame))
     const salt = this.#randomSalt(saltBytes)
-    const aes = createCipheriv('aes-256-gcm', aesKey(this.#key, salt, place), iv)
-    writer.uint8(encryptedFormat).bytes(this.#keyId).bytes(salt)
+    const [{ key, id }] = this.#forms
+    const aes = createCipheriv('aes-256-gcm', aesKey(key, salt, place), iv)
+    writer.uint8(encryptedFormat).bytes(id).bytes(salt)
     return writer.bytes(aes.update(frame)).bytes(aes.final()).bytes(aes.getAuthTag())
   }
 
@@ -79,10 +96,9 @@ export class Envelope {
 
   #decrypt(place: string, part: Buffer): Buffer {
     if (this.#key === null) throw new KeyMismatch('it is encrypted; give its key with --key-file')
-    if (!this.#keyId.equals(part.subarray(1, 1 + keyIdBytes))) {
-      throw new KeyMismatch('it is encrypted with another key')
-    }
-    const key = aesKey(this.#key, part.subarray(1 + keyIdBytes, headBytes), place)
+    const form = this.#forms.find(({ id }) => id.equals(part.subarray(1, 1 + keyIdBytes)))
+    if (form === undefined) throw new KeyMismatch('it is encrypted with another key')
+    const key = aesKey(form.key, part.subarray(1 + keyIdBytes, headBytes), place)
     const aes = createDecipheriv('aes-256-gcm', key, iv, { authTagLength: tagBytes })
     try {
       const frame = aes
@@ -99,6 +115,10 @@ export class Envelope {
 /** Whether a text is long enough for a key. */
 export function mayBeBackupKey(text: string): boolean {
   return text.length >= keyCharactersMin && !text.includes('\ufffd')
+}
+
+function formOf(key: string): KeyForm {
+  return { key, id: Buffer.from(hkdfSync('sha256', key, '', 'anneal backup key id', keyIdBytes)) }
 }
 
 function checksumOf(place: string, frame: Uint8Array): Uint8Array {

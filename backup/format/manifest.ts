@@ -11,6 +11,7 @@ import { pause } from '../../core/waiting.ts'
 import { isoTime } from '../../core/wording.ts'
 import { bucketTypes } from '../../storage/rows/stored-bucket.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
+import { ArchivedFile } from '../target/target.ts'
 import { type Archive, numberOf, showNumber } from './archive.ts'
 import { compress, decompress } from './compression.ts'
 import { KeyMismatch } from './encryption.ts'
@@ -172,7 +173,7 @@ export async function readBackupManifest(
     const content = await decompress(archive.envelope.open(path, sealed), manifestBytesMax)
     return await withPause(archive, () => decodeManifest(id, content))
   } catch (thrown) {
-    if (!(thrown instanceof DecodeError)) throw thrown
+    if (!(thrown instanceof DecodeError || thrown instanceof ArchivedFile)) throw thrown
     const problem = `manifests/${id} cannot be read: ${thrown.message}`
     return { id, problem, isKeyMismatch: thrown instanceof KeyMismatch }
   }

@@ -42,6 +42,7 @@ const s3Schema = Type.Object({
   sessionToken: text,
   region: text,
   endpoint: text,
+  pathStyle: flag,
   caBundle: text
 })
 

@@ -18,13 +18,19 @@ export function openTarget(name: string, access: S3Access, signal: AbortSignal):
   }
   checkS3Access(access)
   // The AWS SDK is large, so only a process that uses S3 loads it.
-  const loading = import('./s3-target.ts').then(
-    ({ S3Target }) => new S3Target(bucket, segments, access, signal)
-  )
+  let loaded: Target | null = null
+  const loading = import('./s3-target.ts').then(async ({ S3Target }) => {
+    const { withProfile } = await import('./s3-profile.ts')
+    loaded = new S3Target(bucket, segments, await withProfile(access), signal)
+    return loaded
+  })
   // Each call reports a failure. There may be no call.
   loading.catch(() => {})
   return {
     name: `s3://${[bucket, ...segments].join('/')}`,
+    get keepsDeleted() {
+      return loaded?.keepsDeleted === true
+    },
     list: async (folder) => (await loading).list(folder),
     read: async (path, range) => (await loading).read(path, range),
     write: async (path, content) => (await loading).write(path, content),

@@ -9,23 +9,29 @@ export interface S3Access {
   readonly region?: string | undefined
   /** Default: Amazon S3. */
   readonly endpoint?: string | undefined
+  /** Whether the bucket is named in the path, and not in the host. Default: as the profile says, or else only with an `endpoint`. */
+  readonly pathStyle?: boolean | undefined
   /** The PEM text of the authorities to trust. Default: the public ones. */
   readonly caBundle?: string | undefined
 }
 
 export type AwsVariables = Readonly<Record<string, string | undefined>>
 
-/** Reads the usual `AWS_*` variables. */
+/** Reads the usual `AWS_*` variables. Errors: `bad_parameter`. */
 export function s3AccessOf(env: AwsVariables): S3Access {
   const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = env
   const sessionToken = env['AWS_SESSION_TOKEN']
   const region = env['AWS_REGION'] || env['AWS_DEFAULT_REGION']
   const endpoint = env['AWS_ENDPOINT_URL_S3'] || env['AWS_ENDPOINT_URL']
+  const pathStyle = env['AWS_S3_FORCE_PATH_STYLE']?.trim().toLowerCase()
+  if (pathStyle && pathStyle !== 'true' && pathStyle !== 'false')
+    throw new AnnealError('bad_parameter', 'AWS_S3_FORCE_PATH_STYLE must be true or false')
   return {
     ...(accessKeyId &&
       secretAccessKey && { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) }),
     ...(region && { region }),
-    ...(endpoint && { endpoint })
+    ...(endpoint && { endpoint }),
+    ...(pathStyle && { pathStyle: pathStyle === 'true' })
   }
 }
 

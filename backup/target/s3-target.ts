@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { setTimeout as sleep, setImmediate as yieldTurn } from 'node:timers/promises'
+import { setImmediate as yieldTurn } from 'node:timers/promises'
 import {
   DeleteObjectCommand,
   GetObjectCommand,
@@ -11,8 +11,16 @@ import { asBuffer, noBytes } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
 import { mebi } from '../../core/limits.ts'
 import type { S3Access } from './s3-access.ts'
-import { bytesPerMsMin, createS3Client, limitResponse } from './s3-client.ts'
 import {
+  bytesPerMsMin,
+  createS3Client,
+  isStall,
+  limitResponse,
+  type S3Failure,
+  sendInSlices
+} from './s3-client.ts'
+import {
+  ArchivedFile,
   backupFailed,
   checkFileCount,
   type FilePath,
@@ -21,25 +29,13 @@ import {
   type Target
 } from './target.ts'
 
-/** The fields of the SDK's errors that tell them apart. */
-interface S3Failure extends Error {
-  /** The store's error code. */
-  readonly Code?: string
-  /** The code of a network error. */
-  readonly code?: string
-  readonly $metadata?: { readonly httpStatusCode?: number }
-}
-
-const attemptsMax = 6
-/** A request that has timed out this many times is not repeated, because each attempt takes long. */
-const stallsMax = 2
-const firstRetryMs = 200
 /** How long the store may send nothing before a request times out. */
 const defaultSilenceMs = 15_000
 /** A page has up to 1000 keys of up to 1 KiB. */
 const pageBytesMax = 2 * mebi
 const pagesMax = 5000
-const transientStatuses = [408, 429, 500, 502, 503, 504]
+/** The buffers of the sockets hold megabytes of an upload, and a slow store may read them for this many times as long. */
+const uploadSilences = 8
 const rangeNotSatisfiable = 416
 const insufficientStorage = 507
 const nameCharactersMax = 255
@@ -53,6 +49,8 @@ const notS3 = 'the endpoint does not answer like S3'
 const noCredentials =
   'an S3 target needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the command or for the node, or give the node a role or a profile'
 const fullAdvice = 'the target is full; free some space and run the command again'
+const virtualHostAdvice =
+  'the store needs the bucket in the host name: set AWS_S3_FORCE_PATH_STYLE=false'
 /** What the operator can do about each error code of the store. */
 const advice: Readonly<Record<string, string>> = {
   AccessDenied: 'the credentials need permission to list, get, put and delete objects there',
@@ -63,6 +61,9 @@ const advice: Readonly<Record<string, string>> = {
   PermanentRedirect: 'check AWS_REGION',
   NoSuchBucket: 'create the bucket first',
   RequestTimeTooSkewed: 'correct the clock of this machine',
+  SecondLevelDomainForbidden: virtualHostAdvice,
+  PathStyleDomainForbidden: virtualHostAdvice,
+  VirtualHostDomainRequired: virtualHostAdvice,
   QuotaExceeded: fullAdvice,
   XMinioStorageFull: fullAdvice
 }
@@ -70,7 +71,10 @@ const advice: Readonly<Record<string, string>> = {
 /** A prefix in a bucket of an S3-compatible store. */
 export class S3Target implements Target {
   readonly name: string
+  keepsDeleted = false
   readonly #client: S3Client
+  /** For large uploads. */
+  readonly #uploader: S3Client
   readonly #bucket: string
   /** The start of every key in the store. It is empty, or ends with a slash. */
   readonly #prefix: string
@@ -86,7 +90,8 @@ export class S3Target implements Target {
     silenceMs = defaultSilenceMs
   ) {
     this.name = `s3://${[bucket, ...segments].join('/')}`
-    this.#client = createS3Client(access, silenceMs)
+    this.#client = createS3Client(access, silenceMs, signal)
+    this.#uploader = createS3Client(access, uploadSilences * silenceMs, signal)
     this.#bucket = bucket
     this.#prefix = segments.map((segment) => `${segment}/`).join('')
     this.#signal = signal
@@ -101,7 +106,7 @@ export class S3Target implements Target {
     for (let pages = 0; pages < pagesMax; pages++) {
       const command = new ListObjectsV2Command({ ...query, ContinuationToken: token })
       command.middlewareStack.add(limitResponse(pageBytesMax, this.#silenceMs), innermost)
-      const page = await this.#retry('list', folder, () =>
+      const page = await this.#explain('list', folder, () =>
         this.#client.send(command, this.#sendOptions())
       )
       // The SDK turns the page of another server into an empty listing, which would make every backup look deleted.
@@ -123,13 +128,14 @@ export class S3Target implements Target {
     const range = `bytes=${start}-${start + length - 1}`
     const command = new GetObjectCommand({ ...this.#objectAt(path), Range: range })
     command.middlewareStack.add(limitResponse(length, this.#silenceMs), innermost)
-    return this.#retry('read', path, async () => {
+    return this.#explain('read', path, async () => {
       try {
         const { Body: body } = await this.#client.send(command, this.#sendOptions())
         return asBuffer((await body?.transformToByteArray()) ?? noBytes)
       } catch (thrown) {
         const { Code: code, $metadata } = thrown as S3Failure
         if (code === 'NoSuchKey') return null
+        if (code === 'InvalidObjectState') throw new ArchivedFile(`${this.name}/${path}`)
         // The range starts after the end of the file.
         if ($metadata?.httpStatusCode === rangeNotSatisfiable) return noBytes
         throw thrown
@@ -145,8 +151,10 @@ export class S3Target implements Target {
       ContentMD5: await md5Of(content)
     })
     command.middlewareStack.add(limitResponse(0, this.#silenceMs), innermost)
-    await this.#retry('write', path, () =>
-      this.#client.send(command, this.#sendOptions(content.length))
+    command.middlewareStack.add(sendInSlices(content), innermost)
+    const client = content.length > mebi ? this.#uploader : this.#client
+    await this.#explain('write', path, () =>
+      client.send(command, this.#sendOptions(content.length))
     )
   }
 
@@ -154,11 +162,12 @@ export class S3Target implements Target {
     const command = new DeleteObjectCommand(this.#objectAt(path))
     command.middlewareStack.add(limitResponse(0, this.#silenceMs), innermost)
     // This request has no abort signal, because a cancelled job must still release its lock.
-    await this.#retry('delete', path, () =>
+    const deleted = await this.#explain('delete', path, () =>
       this.#client.send(command, { requestTimeout: this.#silenceMs }).catch((thrown: S3Failure) => {
         if (thrown.Code !== 'NoSuchKey') throw thrown
       })
     )
+    this.keepsDeleted ||= deleted?.DeleteMarker === true
   }
 
   #objectAt(path: FilePath): { Bucket: string; Key: string } {
@@ -171,30 +180,22 @@ export class S3Target implements Target {
     return { abortSignal: this.#signal, requestTimeout }
   }
 
-  /** Retries network errors and server errors for about six seconds. The SDK's own retries would give up within one. */
-  async #retry<T>(
+  /** Sends a request, and turns its failure into an error with advice. */
+  async #explain<T>(
     verb: 'list' | 'read' | 'write' | 'delete',
     path: string,
     send: () => Promise<T>
   ): Promise<T> {
-    let stalls = 0
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await send()
-      } catch (thrown) {
-        const failure = thrown as S3Failure
-        if (failure.name === 'CredentialsProviderError') throw backupFailed(noCredentials)
-        if (isStall(failure)) stalls++
-        const status = failure.$metadata?.httpStatusCode
-        const isTransient = status === undefined || transientStatuses.includes(status)
-        const mayRepeat = attempt < attemptsMax && stalls < stallsMax && !this.#signal.aborted
-        if (!isTransient || !mayRepeat) {
-          const reason =
-            status === undefined ? describeNetworkError(failure) : describeRefusal(status, failure)
-          throw backupFailed(`cannot ${verb} ${this.name}/${path}: ${reason}`)
-        }
-      }
-      await sleep(firstRetryMs * 2 ** (attempt - 1))
+    try {
+      return await send()
+    } catch (thrown) {
+      if (thrown instanceof ArchivedFile) throw thrown
+      const failure = thrown as S3Failure
+      if (failure.name === 'CredentialsProviderError') throw backupFailed(noCredentials)
+      const status = failure.$metadata?.httpStatusCode
+      const reason =
+        status === undefined ? describeNetworkError(failure) : describeRefusal(status, failure)
+      throw backupFailed(`cannot ${verb} ${this.name}/${path}: ${reason}`)
     }
   }
 }
@@ -206,11 +207,6 @@ async function md5Of(content: Uint8Array): Promise<string> {
     await yieldTurn()
   }
   return md5.digest('base64')
-}
-
-/** Whether a request has timed out. The SDK also names a connection that was reset a `TimeoutError`. */
-function isStall({ name, code }: S3Failure): boolean {
-  return name === 'TimeoutError' && code !== 'ECONNRESET' && code !== 'EPIPE'
 }
 
 function describeNetworkError(failure: S3Failure): string {

@@ -23,11 +23,13 @@ export type FolderListing = ReadonlyMap<string, number | null>
 export interface Target {
   /** The name for messages. It contains no secret. */
   readonly name: string
+  /** Whether the store has said that it keeps a file which it has deleted, as a versioned bucket does. */
+  readonly keepsDeleted?: boolean
   /** Lists a folder. Of a very large one, it may have only the sizes for which `needsSize` returns true. */
   list(folder: Folder, needsSize?: (name: string) => boolean): Promise<FolderListing>
   /**
    * Reads a range of a file, which must not be empty. Returns null if the file is missing, and fewer bytes if it ends
-   * within the range. Errors: also DecodeError if it is not a regular file.
+   * within the range. Errors: also DecodeError if it is not a regular file, and ArchivedFile.
    */
   read(path: FilePath, range: FileRange): Promise<Buffer | null>
   /** Writes a file, and resolves once it is durable. Without `content`, the file is empty. */
@@ -39,6 +41,16 @@ export interface Target {
    * target on this machine has the method.
    */
   isInside?(directory: string, marker: string): Promise<boolean>
+}
+
+/** A file is intact, but lies in a storage class that cannot be read at once. */
+export class ArchivedFile extends AnnealError {
+  constructor(name: string) {
+    super(
+      'backup_failed',
+      `${name} is in an archive tier of the store, such as Glacier: restore the object there before you read this backup, and exclude the target from the lifecycle rule`
+    )
+  }
 }
 
 /** Throws `backup_failed` if a listing has found more files than the folder may have. */

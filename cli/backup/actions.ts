@@ -10,6 +10,7 @@ import { hasCode } from '../../client/client-error.ts'
 import type { BackupAccess, BackupListing, BackupRequests } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import { idsOf } from '../../core/lists.ts'
+import { isUnexpandedPath, unexpandedPathAdvice } from '../../core/typed-text.ts'
 import { names } from '../../core/wording.ts'
 import { readSmallFile } from '../../server/config/small-file.ts'
 import type { Invocation } from '../common/command.ts'
@@ -47,7 +48,7 @@ export async function runBackupCreate(
 ): Promise<void> {
   if (call.options.unencrypted && call.options.keyFile !== undefined)
     throw usageExit('--unencrypted and --key-file cannot be used together')
-  await followBackupJob(call, await startJobOnNode(call, 'create', jobRequest(call, target)))
+  await followBackupJob(call, await startJobOnNode(call, 'create', await jobRequest(call, target)))
 }
 
 export async function runBackupRestore(
@@ -59,7 +60,7 @@ export async function runBackupRestore(
     const flag = into === undefined ? '--key' : '--into'
     throw usageExit(`${flag} needs --bucket, the one bucket to restore`)
   }
-  const request = jobRequest(call, target)
+  const request = await jobRequest(call, target)
   await confirmRestore(call)
   // An empty field tells the node that `key` is not that of the encryption. Nodes before 0.6.0 refuse the field.
   const body = { ...request, key, encryptionKey: request.key ?? (key && '') }
@@ -98,7 +99,7 @@ export async function runBackupVerify(
   call: Invocation<BackupFlags>,
   target?: string
 ): Promise<void> {
-  const request = jobRequest(call, target)
+  const request = await jobRequest(call, target)
   const here = async (access: ArchiveAccess): Promise<RunningBackupJob> => {
     const { verifyHere } = await import('../../backup/without-node.ts')
     const job = verifyHere({ ...request, ...access })
@@ -111,7 +112,7 @@ export async function runBackupVerify(
 }
 
 export async function runBackupList(call: Invocation<BackupFlags>, target?: string): Promise<void> {
-  const access = accessOf(call, target)
+  const access = await accessOf(call, target)
   const listing = await onNodeOrHere<BackupListing>(
     call,
     access,
@@ -159,23 +160,30 @@ async function onNodeOrHere<T>(
     }
   }
   if (target === undefined) throw usageExit('--local needs a target')
-  const s3 = target.startsWith('s3:') ? s3AccessHere(terminal.env) : undefined
+  const s3 = target.startsWith('s3:') ? await s3AccessHere(terminal.env) : undefined
   return here({ target, key, s3 })
 }
 
 /** Builds the body of a request. The options that are not named here have the names of its fields. */
-function jobRequest(call: Invocation<BackupFlags>, target: string | undefined) {
+async function jobRequest(call: Invocation<BackupFlags>, target: string | undefined) {
   const { node, json, keyFile, local, watch, yes, rate, revive, ...fields } = call.options
-  return { ...fields, ...accessOf(call, target), maxBytesPerSecond: rate, reviveSeconds: revive }
+  return {
+    ...fields,
+    ...(await accessOf(call, target)),
+    maxBytesPerSecond: rate,
+    reviveSeconds: revive
+  }
 }
 
-function accessOf(
+async function accessOf(
   { options, terminal }: Invocation<BackupFlags>,
   target: string | undefined
-): BackupAccess {
+): Promise<BackupAccess> {
   // A target such as `s3:backups` or `host:/backups` must not become a directory, so the node gets it unchanged and refuses it.
   const isUrl = target !== undefined && /^[\w@.+-]+:/.test(target)
-  const s3 = isUrl ? s3AccessHere(terminal.env) : {}
+  if (target !== undefined && isUnexpandedPath(target))
+    throw usageExit(`the target is not a path: ${unexpandedPathAdvice}`)
+  const s3 = isUrl ? await s3AccessHere(terminal.env) : {}
   const { accessKeyId, secretAccessKey } = s3
   const hasKeys = accessKeyId && secretAccessKey
   if (isUrl && !hasKeys && !options.local) checkNamesNoStore(terminal.env)
@@ -217,8 +225,9 @@ function keyOf({ keyFile }: BackupFlags, env: AwsVariables): string | undefined 
   return key
 }
 
-function s3AccessHere(env: AwsVariables): S3Access {
-  return withCaBundle(s3AccessOf(env), env, readFile)
+async function s3AccessHere(env: AwsVariables): Promise<S3Access> {
+  const { withProfile } = await import('../../backup/target/s3-profile.ts')
+  return withProfile(withCaBundle(s3AccessOf(env), env, readFile))
 }
 
 function readFile(path: string): string {

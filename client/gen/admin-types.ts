@@ -1265,6 +1265,10 @@ export interface BackupAccess {
         readonly region?: string | undefined
         readonly endpoint?: string | undefined
         /**
+         * Whether the bucket is named in the path. Default: with an endpoint
+         */
+        readonly pathStyle?: boolean | undefined
+        /**
          * The authorities to trust, as PEM text. Default: the node's AWS_CA_BUNDLE
          */
         readonly caBundle?: string | undefined
@@ -1295,6 +1299,10 @@ export interface BackupRequests {
           readonly sessionToken?: string | undefined
           readonly region?: string | undefined
           readonly endpoint?: string | undefined
+          /**
+           * Whether the bucket is named in the path. Default: with an endpoint
+           */
+          readonly pathStyle?: boolean | undefined
           /**
            * The authorities to trust, as PEM text. Default: the node's AWS_CA_BUNDLE
            */
@@ -1347,6 +1355,10 @@ export interface BackupRequests {
           readonly region?: string | undefined
           readonly endpoint?: string | undefined
           /**
+           * Whether the bucket is named in the path. Default: with an endpoint
+           */
+          readonly pathStyle?: boolean | undefined
+          /**
            * The authorities to trust, as PEM text. Default: the node's AWS_CA_BUNDLE
            */
           readonly caBundle?: string | undefined
@@ -1381,6 +1393,10 @@ export interface BackupRequests {
           readonly sessionToken?: string | undefined
           readonly region?: string | undefined
           readonly endpoint?: string | undefined
+          /**
+           * Whether the bucket is named in the path. Default: with an endpoint
+           */
+          readonly pathStyle?: boolean | undefined
           /**
            * The authorities to trust, as PEM text. Default: the node's AWS_CA_BUNDLE
            */

@@ -25,6 +25,9 @@ const access = {
       sessionToken: Type.Optional(anyText),
       region: Type.Optional(anyText),
       endpoint: Type.Optional(anyText),
+      pathStyle: Type.Optional(
+        yesOrNo('Whether the bucket is named in the path. Default: with an endpoint')
+      ),
       caBundle: Type.Optional(
         text("The authorities to trust, as PEM text. Default: the node's AWS_CA_BUNDLE")
       )
