@@ -1,3 +1,4 @@
+import { isIP } from 'node:net'
 import { createClient, ErrorReply, RESP_TYPES } from '@redis/client'
 import { latin1Of } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
@@ -54,11 +55,15 @@ export class RedisSource {
   constructor(url: URL) {
     this.#host = url.host
     this.#url = url
+    // A hosted Redis chooses its certificate, or the database itself, by the server name.
+    const isNamed = url.protocol === 'rediss:' && isIP(url.hostname.replace(/^\[|\]$/g, '')) === 0
     this.#client = createClient({
       url: url.href,
       RESP: 2,
       disableClientInfo: true,
-      socket: { reconnectStrategy: false }
+      socket: isNamed
+        ? { reconnectStrategy: false, tls: true, servername: url.hostname }
+        : { reconnectStrategy: false }
     })
     // This listener only keeps the error from ending the process. The waiting commands are rejected with it.
     this.#client.on('error', () => {})

@@ -1,7 +1,6 @@
 /** The action of `anneal clone`. See docs/decisions/0112-clone.md. */
 
 import { existsSync } from 'node:fs'
-import { statfs } from 'node:fs/promises'
 import { ByteRateLimit } from '../../backup/byte-rate-limit.ts'
 import { AnnealClientError } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
@@ -22,6 +21,7 @@ import { leastDefaultLimitOf } from '../../server/process/disk-watch.ts'
 import { PartialClone } from '../../storage/leveldb/clone/partial-clone.ts'
 import type { RoundHead } from '../../storage/leveldb/clone/send-round.ts'
 import { databasePathsIn } from '../../storage/leveldb/database-directory.ts'
+import { diskSizeOf } from '../../storage/leveldb/files/disk-space.ts'
 import { levelOptionsWithin } from '../../storage/leveldb/level-options.ts'
 import { areFilesDamaged, rootMessage } from '../../storage/rows/damage.ts'
 import { CliExit, failedExit, usageExit } from '../common/exit.ts'
@@ -203,11 +203,11 @@ class HostCopy implements CopyContext {
     const problem = featureLevelProblem('this node', featureLevelMaxOf(this.#config), featureLevel)
     if (problem !== null) throw failedExit(problem)
     const leftBytes = this.#sum('leftBytes')
-    const { bavail, blocks, bsize } = await statfs(node.data)
-    const reserveBytes = limits.minFreeDiskBytes ?? leastDefaultLimitOf(blocks * bsize)
-    if (leftBytes + reserveBytes <= bavail * bsize) return
+    const { freeBytes, totalBytes } = await diskSizeOf(node.data)
+    const reserveBytes = limits.minFreeDiskBytes ?? leastDefaultLimitOf(totalBytes)
+    if (leftBytes + reserveBytes <= freeBytes) return
     throw failedExit(
-      `the disk of ${node.data} is too small: it has ${showSize(bavail * bsize)} free, the clone needs ${showSize(leftBytes)} more, and the node keeps ${showSize(reserveBytes)} free. Free some space or use a larger disk, and run the command again`
+      `the disk of ${node.data} is too small: it has ${showSize(freeBytes)} free, the clone needs ${showSize(leftBytes)} more, and the node keeps ${showSize(reserveBytes)} free. Free some space or use a larger disk, and run the command again`
     )
   }
 

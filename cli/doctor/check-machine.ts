@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { type FileHandle, open, rm, statfs } from 'node:fs/promises'
+import { type FileHandle, open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
 import { ascending } from '../../core/order.ts'
@@ -11,6 +11,7 @@ import {
   openFilesWanted,
   showFreeShare
 } from '../../server/status/machine-limits.ts'
+import { diskSizeOf } from '../../storage/leveldb/files/disk-space.ts'
 import { type DoctorCheck, doctorCheck, grade } from './check.ts'
 
 const openFilesNeeded = 1024
@@ -23,8 +24,8 @@ export type MachineProbes = Readonly<typeof realProbes>
 const realProbes = {
   /** Returns the free and total bytes of the directory's file system. */
   space: async (directory: string) => {
-    const { bavail, blocks, bsize } = await statfs(directory)
-    return { free: bavail * bsize, size: blocks * bsize }
+    const { freeBytes, totalBytes } = await diskSizeOf(directory)
+    return { free: freeBytes, size: totalBytes }
   },
   sync: (file: FileHandle) => file.sync(),
   nowMs: () => performance.now(),

@@ -32,6 +32,8 @@ export interface PathReport {
   readonly caExpiry: Expiry | null
   /** Names a certificate on the path that is out of date, with advice. Null if there is none. */
   readonly outOfDate: string | null
+  /** Whether that certificate is not valid yet. */
+  readonly isEarly: boolean
   /** Says what the CA file lacks to complete the path, with advice. Null if the path is complete. */
   readonly gap: string | null
   /** Describes the other certificates of the files that are out of date. */
@@ -75,6 +77,7 @@ export function judgePath(inputs: PathInputs, nowMs: number): PathReport {
     expiry: expiryOf(firstCa !== undefined && endOf(firstCa) <= endOf(leaf) ? firstCa : leaf),
     caExpiry: firstCa === undefined ? null : expiryOf(firstCa),
     outOfDate: stale === undefined ? null : explainOutOfDate(stale, leaf, nowMs),
+    isEarly: stale !== undefined && nowMs < endOf(stale),
     gap: isVouchedFor ? null : explainGap(ownPath.at(-1) ?? leaf),
     ignored: ignored.map((link) => `${nameIn(link)} ${whyInvalid(link, nowMs)}`)
   }

@@ -150,6 +150,9 @@ function currentPathOf(
   return judgePath({ chain, authorities, verifiesClients }, Date.now())
 }
 
+/** A certificate is not valid yet, perhaps because the clock has not been set since the boot. */
+export class NotYetValid extends TlsFileError {}
+
 /** Parses the files, and checks that peers would accept them if peers use them. Errors: TlsFileError. */
 async function check(
   options: CredentialFilesOptions,
@@ -160,7 +163,8 @@ async function check(
   const path = currentPathOf(credentials, options)
   const { asServer, asClient } = await trialHandshake(credentials)
   // A certificate that is out of date is an error only if OpenSSL has found no other valid path.
-  if (asServer !== null && path.outOfDate !== null) throw new TlsFileError(path.outOfDate)
+  if (asServer !== null && path.outOfDate !== null)
+    throw path.isEarly ? new NotYetValid(path.outOfDate) : new TlsFileError(path.outOfDate)
   const refusal = (role: string, code: string, usage: string) => {
     const advice =
       code === 'INVALID_PURPOSE'

@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import { notReady } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
 import { isoTime } from '../../core/wording.ts'
 import { parseAddress } from '../config/address.ts'
@@ -6,7 +7,7 @@ import { ConfigError } from '../config/config-error.ts'
 import { reachable } from '../config/processes.ts'
 import type { Config } from '../config/schema.ts'
 import { type TlsFiles, type TlsListener, tlsSettingsOf } from '../config/tls-settings.ts'
-import { CredentialFiles } from './credential-files.ts'
+import { CredentialFiles, NotYetValid } from './credential-files.ts'
 import { TlsFileError } from './credentials.ts'
 import { TlsEndpoint } from './endpoint.ts'
 
@@ -22,7 +23,7 @@ const pollMs = 5000
 /**
  * Loads the TLS files and keeps watching them.
  *
- * Errors: ConfigError if the files cannot be used.
+ * Errors: ConfigError if the files cannot be used; `not_ready` if a certificate is not valid yet.
  */
 export async function openTls(config: Config, log: Log): Promise<NodeTls> {
   const open = async (listener: TlsListener): Promise<TlsEndpoint | null> => {
@@ -40,6 +41,8 @@ export async function openTls(config: Config, log: Log): Promise<NodeTls> {
       log
     }
     const files = await CredentialFiles.open(options).catch((thrown: unknown) => {
+      // A supervisor restarts no node with wrong settings, but a restart mends this.
+      if (thrown instanceof NotYetValid) throw notReady(thrown.message)
       if (!(thrown instanceof TlsFileError)) throw thrown
       const setting = config[listener].tls.cert === null ? 'tls' : `${listener}.tls`
       throw new ConfigError([{ setting, source: 'its files', message: thrown.message }])

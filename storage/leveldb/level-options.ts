@@ -27,6 +27,8 @@ export interface LevelResources {
 export const levelZeroTablesMax = 12
 /** LevelDB maps this many tables into memory. They need no file descriptor. */
 export const mappedTables = 1000
+/** LevelDB keeps no more files open, whatever its options say. */
+export const openTablesMax = 50_000
 /** LevelDB accepts no smaller table. */
 const tableBytesMin = mebi
 /** For rows of 1 KiB, the index is about this fraction of a table. The filter of a mapped table is not copied. */
@@ -52,7 +54,11 @@ export function levelOptionsWithin(resources: LevelResources): LevelOptions {
     cacheBytes: resources.blockCacheBytes,
     writeBufferBytes,
     tableBytes,
-    maxOpenTables: Math.min(fitMemory, mappedTables + resources.openFiles - maxHeldFiles),
+    maxOpenTables: Math.min(
+      fitMemory,
+      openTablesMax,
+      mappedTables + resources.openFiles - maxHeldFiles
+    ),
     maxHeldFiles
   }
 }

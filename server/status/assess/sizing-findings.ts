@@ -3,7 +3,7 @@
 import { gibi, mebi } from '../../../core/limits.ts'
 import { idsOf, sumOf } from '../../../core/lists.ts'
 import { showSize } from '../../../core/wording.ts'
-import { mappedTables } from '../../../storage/leveldb/level-options.ts'
+import { mappedTables, openTablesMax } from '../../../storage/leveldb/level-options.ts'
 import { tablesShare } from '../../process/open-file-limit.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import { openFilesAdvice } from '../machine-limits.ts'
@@ -41,7 +41,8 @@ const rules: readonly SizingRule[] = [
     problem: 'the limit on open files is too low for the tables of',
     advice: openFilesAdvice,
     shortfall({ figures }) {
-      const wanted = Math.ceil((figures.dataBytes / tableBytes - mappedTables) / tablesShare)
+      const tables = Math.min(figures.dataBytes / tableBytes, openTablesMax)
+      const wanted = Math.ceil((tables - mappedTables) / tablesShare)
       if (!reportsOpenFileLimit(figures) || figures.openFilesMax >= wanted) return null
       return `may open ${figures.openFilesMax} files, and needs ${wanted}`
     }

@@ -1,6 +1,7 @@
-import { type FileHandle, open, readdir, stat, statfs } from 'node:fs/promises'
+import { type FileHandle, open, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { diskSizeOf } from './disk-space.ts'
 
 /** The directory is looked at more often while it changes, because a compaction may delete a small table soon after writing it. */
 const pollMs = { changing: 10, quiet: 100 }
@@ -71,8 +72,8 @@ export class HeldFiles {
     for (const name of this.#held.keys()) if (!wanted.has(name)) this.#release(name)
     if (this.#freeing.count >= waitingMax.files) return false
     if (this.#freeing.count > 0) {
-      const { bavail, bsize } = await statfs(this.#directory)
-      if (this.#freeing.count * this.#fileBytesMax > waitingMax.share * bavail * bsize) return false
+      const { freeBytes } = await diskSizeOf(this.#directory)
+      if (this.#freeing.count * this.#fileBytesMax > waitingMax.share * freeBytes) return false
     }
     for (const name of wanted.difference(this.#held)) {
       if (this.#held.size + this.#freeing.count >= this.#filesMax) return false
