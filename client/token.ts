@@ -46,7 +46,13 @@ function readToken(path: string): string {
     const reason = cause instanceof Error && 'code' in cause ? cause.code : 'it needs Node.js 20.16'
     throw new TypeError(`the file that ANNEAL_TOKEN_FILE names cannot be read: ${reason}`)
   }
-  return checked(text.trim().split('\n', 1).join(), `the file ${path} (ANNEAL_TOKEN_FILE)`)
+  return checked(
+    text
+      .trim()
+      .split(/[\r\n]/, 1)
+      .join(),
+    `the file ${path} (ANNEAL_TOKEN_FILE)`
+  )
 }
 
 /**
@@ -55,5 +61,7 @@ function readToken(path: string): string {
  */
 function checked(token: string, source: string): string {
   if (/^[!-~]+$/.test(token.trim())) return token.trim()
-  throw new TypeError(`${source} does not hold a token, which is ASCII text without spaces`)
+  throw new TypeError(
+    `${source} does not hold a token, which is ASCII text without spaces, and not UTF-16`
+  )
 }

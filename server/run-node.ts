@@ -1,4 +1,3 @@
-import { statfs } from 'node:fs/promises'
 import { flushCompileCache } from 'node:module'
 import { setTimeout } from 'node:timers/promises'
 import type { Metric } from 'prom-client'
@@ -9,8 +8,10 @@ import { contextEntriesMax, receiptWindowMs } from '../core/limits.ts'
 import type { Log } from '../core/ports.ts'
 import { registerSecret } from '../core/redaction.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
+import { cleanSecret } from '../core/typed-text.ts'
 import type { OpenedDatabase } from '../storage/leveldb/batch-chain.ts'
 import type { DatabaseDirectory } from '../storage/leveldb/database-directory.ts'
+import { diskSizeOf } from '../storage/leveldb/files/disk-space.ts'
 import {
   type LevelOptions,
   levelOptionsWithin,
@@ -41,7 +42,7 @@ import {
   recordProtections,
   showsSecuredCluster
 } from './process/directory-protections.ts'
-import { type DiskSpace, reserveBytesMin } from './process/disk-watch.ts'
+import { reserveBytesMin } from './process/disk-watch.ts'
 import { LiveSettings } from './process/live-settings.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
 import { linkOfThread, type NodeStart } from './process/node-thread.ts'
@@ -304,7 +305,7 @@ function portsOf(
     release: packageVersion,
     changeFunctions: redisChanges,
     environment: process.env,
-    readDisk: () => readDisk(config.node.data),
+    readDisk: () => diskSizeOf(config.node.data),
     contextEntriesMax,
     receiptWindowMs
   }
@@ -314,7 +315,7 @@ function portsOf(
 async function levelOptionsFor(config: Config, log: Log): Promise<LevelOptions> {
   const budget = memoryBudget(config.storage)
   // If the directory cannot be read, opening the database reports that afterwards.
-  const { freeBytes } = await readDisk(config.node.data).catch(() => ({ freeBytes: 0 }))
+  const { freeBytes } = await diskSizeOf(config.node.data).catch(() => ({ freeBytes: 0 }))
   const reserveBytes = config.limits.minFreeDiskBytes ?? freeBytes
   const workingBytes = Math.min(freeBytes * workingShare, Math.max(reserveBytes, reserveBytesMin))
   const largest = levelOptionsWithin({
@@ -360,7 +361,13 @@ function clusterKeys({ cluster }: Config, log: Log): Promise<ClusterKeys> {
     const setting = cluster.acceptNoSecret ? 'cluster.acceptNoSecret' : 'cluster.previousSecret'
     log.warn({ setting }, 'the secret is being changed: remove this setting when it is done')
   }
-  return deriveKeys(cluster.name, cluster.secret ?? '', previous)
+  const secret = cluster.secret ?? ''
+  // For 0.8.0 peers: they take a secret with its invisible bytes.
+  return deriveKeys(
+    cluster.name,
+    cleanSecret(secret),
+    previous === null ? secret : cleanSecret(previous)
+  )
 }
 
 /** Replaces port 0 with a free port, and advertises the host name in place of a wildcard address. */
@@ -374,11 +381,6 @@ async function resolveAddresses({ node, redis, ...rest }: Config): Promise<Confi
     redis: { ...redis, listen },
     node: { ...node, http, peer, advertiseHttp, advertisePeer }
   }
-}
-
-async function readDisk(directory: string): Promise<DiskSpace> {
-  const { bavail, blocks, bsize } = await statfs(directory)
-  return { freeBytes: bavail * bsize, totalBytes: blocks * bsize }
 }
 
 /** Reports not ready while still serving, then finishes the requests of clients and peers, then stops. */

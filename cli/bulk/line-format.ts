@@ -3,8 +3,10 @@
 import { isUtf8 } from 'node:buffer'
 import type { ListedItem, NewSibling } from '../../client/index.ts'
 import { asBuffer } from '../../core/bytes.ts'
+import { messageOf } from '../../core/errors.ts'
 import { hasTooManyValues } from '../../core/json.ts'
 import { collectionMembersMax, metaEntriesMax, siblingsCeiling } from '../../core/limits.ts'
+import { utf8Text } from '../../core/typed-text.ts'
 import { Collection, collectionTypeOf } from '../../server/redis/commands/collection.ts'
 import { type BucketType, bucketTypes } from '../../storage/rows/stored-bucket.ts'
 
@@ -45,23 +47,11 @@ export function formatLine(
   return `${JSON.stringify({ bucket, type: type === 'siblings' ? undefined : type, key: entry?.key, siblings, more })}\n`
 }
 
-// A lenient decoder would map different invalid keys to the same text.
-const utf8 = new TextDecoder('utf-8', { fatal: true })
-
 /** Returns null for a blank line. Also takes the fields of `anneal get --json`. Errors: BadLine. */
 export function parseLine(bytes: Uint8Array): ParsedLine | null {
   const parsed = parseJson(bytes)
   if (parsed === undefined) return null
-  const {
-    bucket,
-    type,
-    key,
-    siblings,
-    more,
-    found: _,
-    context: __,
-    ...single
-  } = fieldsOf(parsed, 'it')
+  const { bucket, type, key, siblings, more, found, context: _, ...single } = fieldsOf(parsed, 'it')
   if (more !== undefined && typeof more !== 'boolean')
     throw new BadLine('more must be true or false')
   const place = {
@@ -75,7 +65,14 @@ export function parseLine(bytes: Uint8Array): ParsedLine | null {
     return { ...place, entry: null }
   }
   if (typeof key !== 'string') throw new BadLine('it needs a key, which is a string')
-  if (siblings === undefined) return { ...place, entry: { key, siblings: [siblingOf(single)] } }
+  if (siblings === undefined) {
+    // Many words happen to be base64. Only a line of `anneal get --json` is known to mean that.
+    if (single['value'] !== undefined && found !== true)
+      throw new BadLine(
+        'value does not say how it is encoded: name the field text for plain text, or base64 for bytes'
+      )
+    return { ...place, entry: { key, siblings: [siblingOf(single)] } }
+  }
   if (stray !== undefined) throw new BadLine(`a line with siblings has no field ${quoted(stray)}`)
   if (!Array.isArray(siblings) || siblings.length === 0 || siblings.length > siblingsCeiling) {
     throw new BadLine(`siblings must be a list of 1 to ${siblingsCeiling} entries`)
@@ -92,13 +89,12 @@ const valuesMax = 2 * siblingsCeiling * (metaEntriesMax + 8)
 function parseJson(bytes: Uint8Array): unknown {
   if (hasTooManyValues(bytes, valuesMax))
     throw new BadLine(`it has more than ${valuesMax} JSON values`)
+  const text = utf8Text(bytes)
+  if (text === null) throw new BadLine('it is not UTF-8: save the file in that encoding')
   try {
-    const text = utf8.decode(bytes)
     return text.trim() === '' ? undefined : JSON.parse(text)
   } catch (thrown) {
-    throw new BadLine(
-      thrown instanceof SyntaxError ? `it is not JSON: ${thrown.message}` : 'it is not UTF-8'
-    )
+    throw new BadLine(`it is not JSON: ${messageOf(thrown)}`)
   }
 }
 
@@ -106,6 +102,7 @@ function parseJson(bytes: Uint8Array): unknown {
 function siblingOf(fields: Fields): LineSibling {
   const {
     value,
+    base64 = value,
     text,
     contentType,
     meta = {},
@@ -118,12 +115,13 @@ function siblingOf(fields: Fields): LineSibling {
   const [unknown] = Object.keys(others)
   if (unknown !== undefined) {
     throw new BadLine(
-      `${quoted(unknown)} is not a field of a value, which has value or text, contentType, meta and expires`
+      `${quoted(unknown)} is not a field of a value, which has text or base64, contentType, meta and expires`
     )
   }
+  if (value !== undefined && value !== base64) throw new BadLine('it has both value and base64')
   const entries = Object.entries(fieldsOf(meta, 'meta'))
   const sibling = {
-    value: bytesOf(optionalText('value', value), optionalText('text', text)),
+    value: bytesOf(optionalText('base64', base64), optionalText('text', text)),
     contentType:
       optionalText('contentType', contentType) ??
       (text === undefined ? undefined : 'text/plain; charset=utf-8'),
@@ -149,7 +147,7 @@ function checkCollection({ contentType = '', value }: LineSibling): void {
 function bytesOf(base64: string | undefined, text: string | undefined): Uint8Array {
   if (base64 === undefined && text?.isWellFormed()) return Buffer.from(text)
   if (base64 === undefined || text !== undefined) {
-    throw new BadLine('it needs either a value, in base64, or a text, in well-formed Unicode')
+    throw new BadLine('it needs either a text, in well-formed Unicode, or base64')
   }
   const bytes = Buffer.from(base64, 'base64')
   const padded = base64.padEnd(Math.ceil(base64.length / 4) * 4, '=')

@@ -1,18 +1,15 @@
 import { InvalidArgumentError, Option } from 'commander'
 import type { Quorum } from '../../client/index.ts'
+import { isUnexpandedPath, unexpandedPathAdvice } from '../../core/typed-text.ts'
 import { quorumNames } from '../../ring/replication.ts'
 import { ttlSecondsMax } from '../../server/cluster/buckets/bucket-record.ts'
 import { parseByteSize } from '../../server/config/byte-size.ts'
-
-const unitSeconds: Readonly<Record<string, number>> = { w: 604_800, d: 86_400, h: 3600, m: 60 }
+import { parseDurationMs } from '../../server/config/duration.ts'
 
 /** Parses a duration such as `1h30m` into seconds. A bare number means seconds. */
 export function timeToLive(text: string): number {
-  let seconds = 0
-  for (const [, digits, unit = ''] of text.matchAll(/(\d+)(\D?)/g)) {
-    seconds += Number(digits) * (unitSeconds[unit] ?? 1)
-  }
-  if (/^(\d+|(\d+[wdhms])+)$/.test(text) && seconds <= ttlSecondsMax) return seconds
+  const seconds = /^\d+$/.test(text) ? Number(text) : (parseDurationMs(text) ?? NaN) / 1000
+  if (Number.isInteger(seconds) && seconds <= ttlSecondsMax) return seconds
   throw new InvalidArgumentError(
     'It takes a time such as 90s, 15m, 1h30m or 7d, at most 100 years, or 0 for never.'
   )
@@ -62,8 +59,10 @@ export function rateOption(): Option {
   })
 }
 
-/** Rejects an empty name. It usually comes from an unset variable and would mean the working directory. */
+/** Rejects an empty name, which usually comes from an unset variable and would mean the working directory, and one that a shell has not expanded. */
 export function directoryName(text: string): string {
+  if (isUnexpandedPath(text))
+    throw new InvalidArgumentError(`It takes a directory, and ${unexpandedPathAdvice}.`)
   if (text !== '') return text
   throw new InvalidArgumentError('It takes a directory.')
 }

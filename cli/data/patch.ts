@@ -1,4 +1,5 @@
 import type { PatchOperation, Quorum } from '../../client/index.ts'
+import { utf8Text } from '../../core/typed-text.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
 import { quorumOption, ttlOption } from '../common/options.ts'
@@ -27,7 +28,9 @@ export function registerPatch(program: CliCommand): void {
     .option('--context <context>', 'remove only what the read with this causal context has seen')
     .addOption(quorumOption('w'))
     .clusterAction<PatchFlags>(async ({ client, options, terminal, print }, bucket, key, given) => {
-      const { ops, ttl } = parsePatch(Buffer.from(await readValue(given, terminal)).toString())
+      const text = utf8Text(await readValue(given, terminal))
+      if (text === null) throw usageExit('the operations are not UTF-8: save them in that encoding')
+      const { ops, ttl } = parsePatch(text)
       const { context, ttl: ttlSeconds = ttl, w } = options
       const result = await client.patch(bucket, key, ops, { context, ttlSeconds, w })
       await print(

@@ -1,13 +1,13 @@
-/** Sizes such as "16 MiB". Only binary units are allowed, because "MB" is ambiguous. */
-export const byteSizePattern = '^[0-9]+(\\.[0-9]+)? ?(B|KiB|MiB|GiB|TiB)$'
+/** Sizes such as "16 MiB", "512Mi" or "1 GB", in any letter case. A bare "M" is refused, because it is binary for Docker and decimal for Kubernetes. */
+export const byteSizePattern = '^([0-9]+(?:\\.[0-9]+)?) *(?:[Bb]|([KMGTkmgt])(?:[Bb]|([Ii])[Bb]?))$'
 
 const byteUnits = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
 
-/** Returns null if the text is not a size, or not a whole number of bytes. */
+/** Rounds to whole bytes. Returns null if the text is not a size. */
 export function parseByteSize(written: string): number | null {
-  const unit = new RegExp(byteSizePattern).exec(written)?.[2]
-  if (unit === undefined) return null
-  const bytes = Number.parseFloat(written) * 1024 ** byteUnits.indexOf(unit)
+  const [, count, prefix, binary] = new RegExp(byteSizePattern).exec(written) ?? []
+  const exponent = prefix === undefined ? 0 : 1 + 'KMGT'.indexOf(prefix.toUpperCase())
+  const bytes = Math.round(Number(count) * (binary === undefined ? 1000 : 1024) ** exponent)
   return Number.isSafeInteger(bytes) ? bytes : null
 }
 

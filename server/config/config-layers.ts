@@ -1,18 +1,11 @@
 /** Reads the three sources of settings: flags, the environment and the file. Each gives a `Layer` of checked values. */
 
 import { closestMatch } from 'leven'
-import { LineCounter, parseDocument } from 'yaml'
+import { LineCounter, parseDocument, visit } from 'yaml'
 import { messageOf } from '../../core/errors.ts'
 import { redact, shownSecretFile } from '../../core/redaction.ts'
 import type { ConfigProblem } from './config-error.ts'
-import {
-  checkValue,
-  groups,
-  parseText,
-  type Setting,
-  settings,
-  settingsByPath
-} from './settings.ts'
+import { checkValue, groups, type Setting, settings, settingsByPath } from './settings.ts'
 
 export type Environment = Readonly<Record<string, string | undefined>>
 /** Returns the text of a file. The message of its error gives the reason, without the path. */
@@ -46,7 +39,7 @@ export function flagLayer(flags: ConfigFlags): Layer {
     if (setting?.secret) {
       const advice = `put it into a file, and name that in ${setting.variables[0]}_FILE`
       layer.report(path, source, `every user of this machine can read a command line; ${advice}`)
-    } else if (setting !== undefined) layer.set(setting, parseText(setting, text), source)
+    } else if (setting !== undefined) layer.set(setting, text, source)
     else if (members === undefined) layer.reportUnknown(path, text, source, settingsByPath)
     else layer.report(path, source, `is a group; set one of ${members.join(', ')}`)
   }
@@ -82,7 +75,7 @@ for (const setting of settings) {
 
 /**
  * Reads the settings from the environment. An unknown variable that starts with `ANNEAL_` is an error, unless another
- * program has set it.
+ * program has set it. An empty variable counts as unset, except that of the backup key, whose user expects encryption.
  */
 export function environmentLayer(env: Environment, readFile: ReadFile): Layer {
   const layer = new Layer()
@@ -90,17 +83,18 @@ export function environmentLayer(env: Environment, readFile: ReadFile): Layer {
     if (!name.startsWith('ANNEAL_') || otherVariables.has(name) || text === undefined) continue
     const source = `variable ${name}`
     const setting = settingsByVariable.get(name)
+    if (text.trim() === '' && setting?.path !== 'backup.key') continue
     if (setting === undefined) {
       if (isForeignVariable(name, text)) continue
       layer.reportUnknown(name, text, 'environment', settingsByVariable)
     } else if (setting.variables.includes(name)) {
-      layer.set(setting, parseText(setting, text), source)
+      layer.set(setting, text, source)
     } else {
       // The variable ends in _FILE. Its value may be the secret itself by mistake, so a message must not show it in full.
-      const secret = tryRead(text, readFile, (why) =>
+      const secret = tryRead(text.trim(), readFile, (why) =>
         layer.report(setting.path, source, `${shownSecretFile(text)} cannot be read: ${why}`)
       )
-      // The newline that editors and `echo` append is not part of the secret.
+      // Further invisible bytes stay here, so that `cleanSecret` and its users can also take the secret as earlier releases did.
       if (secret !== null) layer.set(setting, secret.replace(/\r?\n$/, ''), source)
     }
   }
@@ -120,6 +114,28 @@ export function fileLayer(path: string, readFile: ReadFile): Layer {
   return layer
 }
 
+/** A number or a boolean of YAML, with its text. A name such as 007 or 1.10 must stay as it is written. */
+class WrittenScalar {
+  readonly value: unknown
+  readonly text: string | undefined
+
+  constructor(value: unknown, text: string | undefined) {
+    this.value = value
+    this.text = text
+  }
+}
+
+/** Returns the plain form of a value of YAML. */
+function plainOf(value: unknown): unknown {
+  if (value instanceof WrittenScalar) return value.value
+  if (!(value instanceof Map)) return value
+  const entries = [...value].map(([key, one]) => [
+    key,
+    one instanceof WrittenScalar ? one.value : one
+  ])
+  return Object.fromEntries(entries)
+}
+
 /** Parses a document, and returns null if it is empty or invalid. Mappings become `Map`s, so keys never become properties. */
 function parseYaml(content: string, report: (message: string) => void): unknown {
   const lineCounter = new LineCounter()
@@ -132,6 +148,13 @@ function parseYaml(content: string, report: (message: string) => void): unknown 
     report(`is not valid YAML at line ${line}, column ${col}: ${words}`)
   }
   if (errors.length > 0) return null
+  visit(document, {
+    Scalar(place, scalar) {
+      const isConverted = typeof scalar.value === 'number' || typeof scalar.value === 'boolean'
+      if (place === 'value' && isConverted)
+        scalar.value = new WrittenScalar(scalar.value, scalar.source)
+    }
+  })
   try {
     return document.toJS({ mapAsMap: true, maxAliasCount: 100 })
   } catch {
@@ -148,17 +171,18 @@ function readGroup(layer: Layer, prefix: string, map: Map<unknown, unknown>, sou
     const members = groups.get(path)
     const isMap = value instanceof Map
     if (setting !== undefined) {
-      layer.set(setting, isMap ? Object.fromEntries(value) : value, source)
+      const isName = setting.kind === 'text' && value instanceof WrittenScalar
+      layer.set(setting, isName ? value.text : plainOf(value), source)
     } else if (members === undefined) {
       const isTopGroup = isMap && !path.includes('.')
       const group = isTopGroup ? nearestName(path, [...groups.keys()]) : null
       if (group !== null)
         layer.report(path, source, `there is no such group; did you mean ${group}?`)
-      else layer.reportUnknown(path, value, source, settingsByPath)
+      else layer.reportUnknown(path, plainOf(value), source, settingsByPath)
     } else if (isMap) {
       readGroup(layer, `${path}.`, value, source)
     } else if (value !== null) {
-      const shown = members.some((member) => member.secret) ? 'the value' : show(value)
+      const shown = members.some((member) => member.secret) ? 'the value' : show(plainOf(value))
       const names = members.map((member) => member.path.slice(path.length + 1)).join(', ')
       layer.report(path, source, `${shown} is not allowed; it is a group that takes ${names}`)
     }

@@ -1,3 +1,5 @@
+import { cleanSecret } from '../../core/typed-text.ts'
+
 /** The beginning of `deploy/secrets/published-secret`, with which the open Compose files start without preparation. */
 const publishedPrefix = 'this secret is published with the sources'
 
@@ -10,7 +12,7 @@ const path = /^(\.{1,2}|~)\/|^\/[^A-Z]+$|^\/\S*[._-]\S*$/
 const repetition = /^(.{1,15})\1+$/s
 
 export function isPublishedSecret(secret: string): boolean {
-  return secret.trim().startsWith(publishedPrefix)
+  return cleanSecret(secret).startsWith(publishedPrefix)
 }
 
 /** Whether a text is a variable that no shell or template has replaced with its value. */
@@ -20,7 +22,7 @@ export function isUnexpandedVariable(text: string): boolean {
 
 /** Says why a stranger could guess a secret, without showing it. Returns null if it may be random. */
 export function whyGuessable(given: string): string | null {
-  const secret = given.trim()
+  const secret = cleanSecret(given)
   if (isUnexpandedVariable(secret)) return 'is a variable that was not expanded'
   if (secret.length < charactersMin) return `has fewer than ${charactersMin} characters`
   if (path.test(secret)) return 'is the path of a file instead of its content'

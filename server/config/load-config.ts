@@ -146,6 +146,11 @@ function secretProblems(config: Config): Contradiction[] {
   return [['cluster.secret', `${weakness}, and ${where}`, advice]]
 }
 
+/** Whether the operator has told the node to accept a second secret. */
+export function isChangingSecret({ cluster }: Config): boolean {
+  return cluster.acceptNoSecret || (cluster.previousSecret ?? cluster.secret) !== cluster.secret
+}
+
 /** Warns of a setting that is accepted only so that the files of earlier releases still start. */
 export function warnOfIgnoredSettings({ repair }: Config, log: Log): void {
   if (repair.cpuShare === null) return

@@ -30,7 +30,7 @@ import {
   oneOf,
   optional,
   originList,
-  plainText,
+  path,
   quorum,
   replicas,
   replicasByRegion,
@@ -57,9 +57,9 @@ type TlsOverrides = Record<'cert' | 'key' | 'ca', SettingDefinition<string | nul
 function tlsFor(users: 'peers' | 'clients'): TlsOverrides {
   const instead = (name: string) => `Overrides \`tls.${name}\` for ${users}.`
   return {
-    cert: optional(plainText, instead('cert')),
-    key: optional(plainText, instead('key')),
-    ca: optional(plainText, instead('ca')),
+    cert: optional(path, instead('cert')),
+    key: optional(path, instead('key')),
+    ca: optional(path, instead('ca')),
     allowPlain: optional(flag, instead('allowPlain'))
   }
 }
@@ -68,11 +68,7 @@ function tlsFor(users: 'peers' | 'clients'): TlsOverrides {
 export const configSchema = {
   node: {
     id: setting(name, 'n1', 'The name of this node. It must be unique and never reused.'),
-    data: setting(
-      plainText,
-      './anneal-data/{id}',
-      'The data directory. `{id}` stands for `node.id`.'
-    ),
+    data: setting(path, './anneal-data/{id}', 'The data directory. `{id}` stands for `node.id`.'),
     http: setting(listenAddress, '127.0.0.1:8801', 'The address to listen on for clients.'),
     peer: setting(listenAddress, '127.0.0.1:9801', 'The address to listen on for other nodes.'),
     advertiseHttp: optional(address, 'The address that clients connect to. Default: `node.http`.'),
@@ -331,12 +327,12 @@ export const configSchema = {
   },
   tls: {
     cert: optional(
-      plainText,
+      path,
       'A PEM file with the certificate of this node, then any intermediate ones. Turns on HTTPS, and mutual TLS between nodes.'
     ),
-    key: optional(plainText, 'A PEM file with the unencrypted private key of the certificate.'),
+    key: optional(path, 'A PEM file with the unencrypted private key of the certificate.'),
     ca: optional(
-      plainText,
+      path,
       'A PEM file with the certificate authorities that sign the certificates of peers and clients.'
     ),
     allowPlain: setting(
@@ -372,7 +368,7 @@ export const configSchema = {
     },
     auth: {
       rootTokenFile: optional(
-        plainText,
+        path,
         'A file with the root token. With it, requests need a token. A change of the file applies at once.'
       ),
       open: setting(

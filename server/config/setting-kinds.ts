@@ -2,13 +2,24 @@
 
 import { keepPattern, keepWords } from '../../backup/create/retention-rule.ts'
 import { replicasMax } from '../../core/limits.ts'
+import { unexpandedPathAdvice, unexpandedPathPattern } from '../../core/typed-text.ts'
 import { type QuorumSpec, quorumNames } from '../../ring/replication.ts'
 import { byteSizePattern, formatByteSize } from './byte-size.ts'
+import { durationPattern } from './duration.ts'
 
 /** The values that a setting accepts. */
 interface ValueType<Value> {
-  /** Decides how the text of a variable or flag is parsed. */
-  readonly kind: 'text' | 'number' | 'fraction' | 'boolean' | 'bytes' | 'duration' | 'list' | 'map'
+  /** Decides how a text is parsed. A `choice` and a `number` may be written in any letter case. */
+  readonly kind:
+    | 'text'
+    | 'choice'
+    | 'number'
+    | 'fraction'
+    | 'boolean'
+    | 'bytes'
+    | 'duration'
+    | 'list'
+    | 'map'
   /** Describes the valid values. It completes the words "it takes" in an error message. */
   readonly allowed: string
   readonly jsonSchema: object
@@ -60,22 +71,34 @@ function string(allowed: string, keywords: object): ValueType<string> {
 }
 
 const textLength = { minLength: 1, maxLength: 4096 }
-export const plainText = string('a text of 1 to 4096 characters', textLength)
+export const path = string(`a path (${unexpandedPathAdvice})`, {
+  ...textLength,
+  not: { pattern: unexpandedPathPattern }
+})
 
 /** The type of a secret. It rejects invalid UTF-8, which arrives as U+FFFD and would make different secrets equal. */
 export const secret: ValueType<string> = {
-  ...string('a non-empty text in UTF-8 (quote it in YAML)', {
+  ...string('a text in UTF-8 that is not only white space', {
     ...textLength,
-    pattern: '^[^\\ufffd]*$'
+    pattern: '^(?![\\s\\p{Cf}]*$)[^\\ufffd]*$'
   }),
   secret: true
 }
 
+/** YAML reads a name such as 1 as a number. It counts as it is written. */
+const orNumber = { type: ['string', 'number'] }
+
 // Names appear in file names, metric labels and log lines.
 const namePattern = '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$'
 const nameWords = 'up to 64 letters, digits, dots, dashes and underscores'
-export const name = string(`${nameWords}, the first a letter or digit`, { pattern: namePattern })
-export const nameOrEmpty = string(`${nameWords}, or nothing`, { pattern: '^[A-Za-z0-9._-]{0,64}$' })
+export const name = string(`${nameWords}, the first a letter or digit`, {
+  ...orNumber,
+  pattern: namePattern
+})
+export const nameOrEmpty = string(`${nameWords}, or nothing`, {
+  ...orNumber,
+  pattern: '^[A-Za-z0-9._-]{0,64}$'
+})
 
 /** Matches a bracketed IPv6 address, a name or an IPv4 address. */
 const host = '(\\[[0-9A-Fa-f:.]+\\]|[A-Za-z0-9._-]+)'
@@ -83,25 +106,27 @@ const host = '(\\[[0-9A-Fa-f:.]+\\]|[A-Za-z0-9._-]+)'
 const port = '([0-9]{1,4}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])'
 
 /** The type of a listen address. Port 0 lets the operating system choose the port. */
-export const listenAddress = string('host:port, such as 127.0.0.1:8801 or [::1]:8801', {
-  pattern: `^${host}:${port}$`
-})
+export const listenAddress = string(
+  'host:port without a scheme, such as 127.0.0.1:8801 or [::1]:8801',
+  {
+    pattern: `^${host}:${port}$`
+  }
+)
 /** The type of an address that is dialed, so its port cannot be 0. */
-export const address = string('host:port, such as 10.0.0.7:9801', {
+export const address = string('host:port without a scheme, such as 10.0.0.7:9801', {
   pattern: `^${host}:(?!0+$)${port}$`
 })
 export const addressList: ValueType<readonly string[]> = {
   kind: 'list',
-  allowed: 'a list of host:port (comma-separated in variables and flags)',
-  jsonSchema: { type: 'array', items: address.jsonSchema, maxItems: 1024 }
+  allowed: 'a list of host:port, without a scheme such as http://',
+  jsonSchema: { type: ['array', 'string'], items: address.jsonSchema, maxItems: 1024 }
 }
 
 export const hostList: ValueType<readonly string[]> = {
   kind: 'list',
-  allowed:
-    'a list of names such as db.example.com, db.example.com:8443 or *.example.com (comma-separated in variables and flags)',
+  allowed: 'a list of names such as db.example.com, db.example.com:8443 or *.example.com',
   jsonSchema: {
-    type: 'array',
+    type: ['array', 'string'],
     items: { type: 'string', pattern: `^(\\*|(\\*\\.)?${host}(:${port})?)$` },
     maxItems: 1024
   }
@@ -114,9 +139,9 @@ const onlyBrowserForm = '(?!http:.*:80$|https:.*:443$|.*[A-Z])'
 export const originList: ValueType<readonly string[]> = {
   kind: 'list',
   allowed:
-    'a list of origins such as https://app.example.com or http://localhost:5173, in lower case, without a path, a wildcard or the default port (comma-separated in variables and flags)',
+    'a list of origins such as https://app.example.com or http://localhost:5173, in lower case, without a path, a wildcard or the default port',
   jsonSchema: {
-    type: 'array',
+    type: ['array', 'string'],
     items: {
       type: 'string',
       pattern: `^${onlyBrowserForm}https?://${host}(:${port})?$`
@@ -125,15 +150,19 @@ export const originList: ValueType<readonly string[]> = {
   }
 }
 
-export const backupTarget = string('an absolute path or s3://bucket/prefix', {
-  pattern: '^(/|s3://\\w[\\w.-]*(/[^?#@]*)?$)'
-})
+export const backupTarget = string(
+  'an absolute path or s3://bucket/prefix, without ~ or a variable such as $HOME',
+  {
+    not: { pattern: unexpandedPathPattern },
+    pattern: '^(/|s3://\\w[\\w.-]*(/[^?#@]*)?$)'
+  }
+)
 export const backupKey: ValueType<string> = {
   ...secret,
   allowed: 'a random text of at least 32 characters',
   jsonSchema: { ...secret.jsonSchema, minLength: 32 }
 }
-export const keepRule = string(keepWords, { pattern: keepPattern })
+export const keepRule = string(keepWords, { ...orNumber, pattern: keepPattern })
 export const httpUrl = string(
   'a URL without credentials or a query, such as http://127.0.0.1:4318',
   {
@@ -163,7 +192,7 @@ export const cores: ValueType<number> = {
 }
 
 export function oneOf<const Value>(...values: readonly Value[]): ValueType<Value> {
-  const kind = typeof values[0] === 'number' ? 'number' : 'text'
+  const kind = typeof values[0] === 'number' ? 'number' : 'choice'
   return { kind, allowed: `one of ${values.join(', ')}`, jsonSchema: { enum: values } }
 }
 
@@ -180,14 +209,15 @@ export function integerOrAuto(minimum: number, maximum: number): ValueType<numbe
 
 /** The type of a duration. The default maximum is the longest delay of a Node.js timer, nearly 25 days. */
 export function durationMs(minimum = 0, maximum = 2 ** 31 - 1): ValueType<number> {
-  const allowed = `a whole number of milliseconds from ${minimum} to ${maximum}`
-  return { ...integer(minimum, maximum), kind: 'duration', allowed }
+  const allowed = `a whole number of milliseconds from ${minimum} to ${maximum}, or a time such as 90s or 1h`
+  const anyOf = [integer(minimum, maximum).jsonSchema, { type: 'string', pattern: durationPattern }]
+  return { kind: 'duration', allowed, jsonSchema: { anyOf } }
 }
 
 /** The type of a size, which is a number of bytes or a text with a unit. */
 export function bytes(minimum: number, maximum: number): ValueType<number> {
   const range = `from ${formatByteSize(minimum)} to ${formatByteSize(maximum)}`
-  const allowed = `a size ${range}: a whole number of bytes or a text such as "16 MiB" (B, KiB, MiB, GiB, TiB)`
+  const allowed = `a size ${range}: a whole number of bytes or a text such as 16 MiB, 16Mi or 16 MB`
   const anyOf = [integer(minimum, maximum).jsonSchema, { type: 'string', pattern: byteSizePattern }]
   return { kind: 'bytes', allowed, jsonSchema: { anyOf } }
 }
@@ -202,7 +232,7 @@ export const quorum: ValueType<QuorumSpec> = {
 
 export const replicasByRegion: ValueType<Readonly<Record<string, number>>> = {
   kind: 'map',
-  allowed: `names, each with ${replicas.allowed} (eu=3,us=3 in variables and flags)`,
+  allowed: `names, each with ${replicas.allowed} (or eu=3,us=3)`,
   jsonSchema: {
     type: 'object',
     patternProperties: { [namePattern]: replicas.jsonSchema },

@@ -1,6 +1,7 @@
 import { Check } from 'typebox/schema'
 import { getOrCreate } from '../../core/maps.ts'
 import { formatByteSize, parseByteSize } from './byte-size.ts'
+import { parseDurationMs } from './duration.ts'
 import { type Config, configSchema } from './schema.ts'
 import { isDefinition, type SettingDefinition, type SettingTree } from './setting-kinds.ts'
 
@@ -78,29 +79,35 @@ export function sharedSettingsOf(config: Config): { name: string; value: string 
   })
 }
 
-/** Validates a value, and converts a size such as "16 MiB" to bytes. */
+/** Validates a value. It first parses a text, whether that comes from a flag, a variable or a file. */
 export function checkValue(setting: Setting, given: unknown): { ok: boolean; value: unknown } {
-  const isSizeText = setting.kind === 'bytes' && typeof given === 'string'
-  const value = isSizeText ? (parseByteSize(given) ?? NaN) : given
+  const value =
+    typeof given === 'string' && !setting.secret ? parseText(setting, given.trim()) : given
   return { ok: Check(setting.jsonSchema, value), value }
 }
 
-/** Parses the text of a variable or flag. Returns malformed text unchanged, so that the error can quote it. */
-export function parseText(setting: Setting, text: string): unknown {
-  if (setting.nullable && !setting.secret && text === 'null') return null
-  switch (setting.kind) {
+/** Returns NaN for a malformed size or duration, and any other malformed text as it is. */
+function parseText({ kind, nullable }: Setting, text: string): unknown {
+  const word = text.toLowerCase()
+  if (nullable && word === 'null') return null
+  const isNumber = /^-?(\d+|\d*\.\d+)$/.test(text)
+  switch (kind) {
     case 'text':
       return text
+    case 'choice':
+      return word
     case 'boolean':
-      return /^(true|false)$/.test(text) ? text === 'true' : text
+      return word === 'true' || word === 'false' ? word === 'true' : text
     case 'list':
-      return text.trim() === '' ? [] : text.split(',').map((item) => item.trim())
+      return text.split(/[\s,]+/).filter((item) => item !== '')
     case 'map':
       return parseCounts(text)
-    case 'fraction':
-      return /^-?\d+(\.\d+)?$/.test(text) ? Number(text) : text
+    case 'bytes':
+      return isNumber ? Number(text) : (parseByteSize(text) ?? NaN)
+    case 'duration':
+      return isNumber ? Number(text) : (parseDurationMs(text) ?? NaN)
     default:
-      return /^-?\d+$/.test(text) ? Number(text) : text
+      return isNumber ? Number(text) : word
   }
 }
 

@@ -2,6 +2,7 @@ import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { codeOf, messageOf } from '../../core/errors.ts'
 import { mebi } from '../../core/limits.ts'
+import { exactUtf8, isUnexpandedPath, unexpandedPathAdvice } from '../../core/typed-text.ts'
 
 /**
  * The largest file that is read. Any configuration, secret or certificate file fits, even the CA bundle of an operating
@@ -32,9 +33,9 @@ export function readSmallFile(path: string, kinds: 'regular' | 'regularOrPipe'):
     const stats = fstatSync(descriptor)
     if (kinds === 'regular' && !stats.isFile() && !stats.isDirectory())
       throw new Error('it is not a regular file')
-    return readAll(descriptor)
+    return textOf(readAll(descriptor))
   } catch (thrown) {
-    throw withoutPath(thrown)
+    throw withoutPath(thrown, path)
   } finally {
     if (descriptor !== undefined) closeSync(descriptor)
   }
@@ -46,22 +47,31 @@ export async function pollSmallFile(path: string): Promise<string> {
     const stats = await stat(path)
     if (!stats.isFile() && !stats.isDirectory()) throw new Error('it is not a regular file')
     if (stats.size > bytesMax) throw new Error(tooLarge)
-    return await readFile(path, 'utf8')
+    return textOf(await readFile(path))
   } catch (thrown) {
-    throw withoutPath(thrown)
+    throw withoutPath(thrown, path)
   }
 }
 
-function withoutPath(thrown: unknown): Error {
+/** A byte order mark stays, because a secret of an earlier release includes it. */
+function textOf(content: Buffer): string {
+  const text = exactUtf8(content)
+  if (text === null)
+    throw new Error('it is not UTF-8 text: save it as UTF-8, and not as UTF-16 or Latin-1')
+  return text
+}
+
+function withoutPath(thrown: unknown, path: string): Error {
   const code = codeOf(thrown)
+  if (code === 'ENOENT' && isUnexpandedPath(path)) return new Error(unexpandedPathAdvice)
   return new Error(code === '' ? messageOf(thrown) : (reasons.get(code) ?? code))
 }
 
-function readAll(descriptor: number): string {
+function readAll(descriptor: number): Buffer {
   const content = Buffer.alloc(bytesMax + 1)
   for (let bytes = 0; bytes <= bytesMax; ) {
     const length = readSync(descriptor, content.subarray(bytes))
-    if (length === 0) return content.toString('utf8', 0, bytes)
+    if (length === 0) return content.subarray(0, bytes)
     bytes += length
   }
   throw new Error(tooLarge)

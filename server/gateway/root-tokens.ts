@@ -3,6 +3,7 @@ import { readFileSync, statSync } from 'node:fs'
 import { AnnealError, messageOf } from '../../core/errors.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { registerSecret, shownSecretFile } from '../../core/redaction.ts'
+import { utf8Text } from '../../core/typed-text.ts'
 import { isUnexpandedVariable } from '../config/guessable-secret.ts'
 import { hashOfToken } from './credential.ts'
 
@@ -78,7 +79,8 @@ function readHashes(path: string): Buffer[] {
   if (!stats.isFile() || stats.size > fileBytesMax) {
     throw new Error(`${path} is not a regular file of at most ${fileBytesMax} bytes`)
   }
-  const lines = readFileSync(path, 'utf8').split('\n')
+  const lines = utf8Text(readFileSync(path))?.split(/[\r\n]/)
+  if (lines === undefined) throw new Error(`${path} is not UTF-8 text: save it in that encoding`)
   const tokens = lines.map((line) => line.trim()).filter((line) => line !== '')
   if (tokens.some(isUnexpandedVariable)) {
     throw new Error(`${path} holds a variable that was not expanded, instead of a token`)

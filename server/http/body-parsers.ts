@@ -83,6 +83,11 @@ function tooLarge({ routeOptions: { url } }: FastifyRequest, bytesMax: number): 
 
 function parseJson({ headers }: FastifyRequest, body: Buffer): unknown {
   if (body.length === 0) return undefined
+  const coding = headers['content-encoding'] ?? 'identity'
+  if (coding.toLowerCase() !== 'identity')
+    throw badBody(
+      `the body has the Content-Encoding ${coding.slice(0, 32)}, which a node does not decode: send it uncompressed`
+    )
   const isDeclared = /^application\/json\s*(;|$)/i.test(headers['content-type'] ?? '')
   const advice = isDeclared ? '' : '; send it with Content-Type: application/json'
   return parseJsonBody(body, itemsMax, advice)

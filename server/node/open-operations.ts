@@ -6,6 +6,7 @@ import { targetOf } from '../../ring/ring.ts'
 import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
 import { QuarantineAdmin } from '../admin/quarantine-admin.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
+import { isChangingSecret } from '../config/load-config.ts'
 import type { Requests } from '../data/open-requests.ts'
 import { Founding } from '../membership/founding.ts'
 import {
@@ -112,7 +113,7 @@ export function openOperations(needs: OperationsNeeds): Operations {
     ballots: replica.ballots,
     ballotCatchUps: repair.ballots.catchUps,
     trees: storage.trees,
-    isChangingSecret: ports.keys.previous !== null
+    isChangingSecret: isChangingSecret(ports.config)
   })
   const overview = openOverview(needs, openOwnStatus(needs, founding, lifecycle))
   const backup = openNodeBackup({

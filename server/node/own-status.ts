@@ -5,6 +5,7 @@ import { allPartitions } from '../../ring/ring.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import { backgroundReport } from '../admin/repair-report.ts'
 import { storageReport } from '../admin/storage-report.ts'
+import { isChangingSecret } from '../config/load-config.ts'
 import { memoryBudget } from '../config/memory-budget.ts'
 import { processCount } from '../config/processes.ts'
 import { sharedSettingsOf } from '../config/settings.ts'
@@ -24,7 +25,7 @@ import type { NodeStorage } from './open-storage.ts'
 
 /** The parts of a node that its status describes. */
 interface StatusSources {
-  readonly ports: Pick<NodePorts, 'config' | 'release' | 'keys' | 'tls' | 'usage' | 'isSalvaged'>
+  readonly ports: Pick<NodePorts, 'config' | 'release' | 'tls' | 'usage' | 'isSalvaged'>
   readonly storage: Pick<NodeStorage, 'keyLog' | 'trees' | 'counts' | 'disk' | 'space' | 'throttle'>
   readonly network: Pick<
     NodeNetwork,
@@ -241,7 +242,7 @@ export class OwnStatus {
         reloadFailure: files.failure ?? ''
       })),
       hasHttps: ports.tls.http !== null,
-      isChangingSecret: ports.keys.previous !== null,
+      isChangingSecret: isChangingSecret(ports.config),
       needsTokens: ports.config.http.auth.rootTokenFile !== null,
       processes: processCount(ports.config),
       lacksSeeds: founding.lacksSeeds,

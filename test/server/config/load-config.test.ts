@@ -93,7 +93,7 @@ test('every setting can be given by every one of its variables', () => {
     ['seeds', '10.0.0.1:1, [::1]:2']
   ])
   const byKind = { text: '127.0.0.1:77', number: '2', fraction: '0.5', boolean: 'true' }
-  const numbers = { bytes: '65537', duration: '4567', list: '', map: '' }
+  const numbers = { bytes: '65537', duration: '4567', list: '', map: '', choice: '' }
   // `durability` has one value, which a variable cannot change.
   for (const setting of settings.filter(({ path }) => path !== 'durability')) {
     const isName = ['id', 'host', 'zone', 'region', 'name'].includes(
