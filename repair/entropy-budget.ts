@@ -3,6 +3,7 @@ import { getOrCreate } from '../core/maps.ts'
 import type { Clock } from '../core/ports.ts'
 import { RecentRate } from '../core/recent-rate.ts'
 import type { HintStore } from '../storage/hints/hint-store.ts'
+import type { HintedRows } from '../storage/hints/hinted-rows.ts'
 import type { HintDelivery } from './hinted-handoff/hint-delivery.ts'
 import type { PriorityMarks } from './schedule/priority-marks.ts'
 import type { RepairService } from './schedule/repair-service.ts'
@@ -13,7 +14,8 @@ interface EntropyBudgetOptions {
   readonly clock: Clock
   readonly regionOf: (id: string) => string
   readonly peers: () => readonly string[]
-  readonly hints: Pick<HintStore, 'countFor' | 'isReady'>
+  readonly isUp: (id: string) => boolean
+  readonly hints: Pick<HintStore, 'countFor' | 'isReady' | 'hintedRows' | 'forgetHinted'>
   readonly delivery: Pick<HintDelivery, 'counters'>
   readonly marks: Pick<PriorityMarks, 'unhintedByTarget'>
   readonly service: Pick<RepairService, 'totals' | 'outgoing'>
@@ -21,7 +23,7 @@ interface EntropyBudgetOptions {
 
 /** Copies of rows that `node` lacks or has lacked, and that come from `region`. */
 type Entry = Record<'node' | 'region', string> &
-  Partial<Record<'backlog' | 'diverged' | 'unhinted' | 'converged', number>>
+  Partial<Record<'backlog' | 'hints' | 'diverged' | 'unhinted' | 'converged', number>>
 
 const sampleEveryMs = 600
 
@@ -61,6 +63,8 @@ export class EntropyBudget {
         node,
         region,
         backlog: total('backlog'),
+        hints: total('hints'),
+        hinted: this.#hintedRows(node),
         diverged: total('diverged'),
         converged: total('converged'),
         divergingPerSecond: rateOf('diverged').lastingPerSecond,
@@ -69,6 +73,13 @@ export class EntropyBudget {
         lacksHints: rateOf('unhinted').lastingPerSecond > 0
       }
     })
+  }
+
+  /** A node that is up gets rows in other ways too, so only the hints that still wait for it count. */
+  #hintedRows(node: string): HintedRows[] {
+    const { selfId, hints, isUp } = this.#options
+    if (node === selfId || isUp(node)) hints.forgetHinted(node)
+    return node === selfId ? [] : hints.hintedRows(node)
   }
 
   *#entries(): Iterable<Entry> {
@@ -82,7 +93,7 @@ export class EntropyBudget {
       const unhinted = marks.unhintedByTarget.get(peer) ?? 0
       // The count of hints also rises while they are indexed after a start.
       const diverged = hints.isReady ? backlog + converged + unhinted : 0
-      yield { node: peer, region, backlog, diverged, unhinted, converged }
+      yield { node: peer, region, backlog, hints: backlog, diverged, unhinted, converged }
       // The receiver counts the rows of sessions, so that the rate carries over to a session of another initiator.
       const received = byPeer.get(peer)?.counters.rowsReceived ?? 0
       yield { node: selfId, region: regionOf(peer), converged: received }

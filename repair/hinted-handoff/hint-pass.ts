@@ -250,6 +250,7 @@ export class HintPass {
         if (epoch !== ringEpoch()) return
         const result = hints.deleteIfUnchanged(target, key, objectHash)
         if (result === 'deleted') countDeletion(this.#totals, target, how)
+        if (how !== 'handOver') hints.forgetHinted(target)
       })
     } catch (error) {
       log.debug({ target, error }, 'could not delete a delivered hint; it will be sent again')

@@ -1,5 +1,5 @@
 import { increaseCount } from '../../core/maps.ts'
-import type { Versions } from '../../storage/versions/version.ts'
+import { isNewRow, type Versions } from '../../storage/versions/version.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import type { RepairService } from './repair-service.ts'
 
@@ -46,9 +46,9 @@ export class PriorityMarks {
 
   /** Notes a write that the target has missed, and for which no hint exists. `versions` is the row after it, if that is known. */
   noteUnhinted(partition: number, target: string, versions: Versions): void {
-    const isNewRow = versions.length === 1 && versions[0]?.causalContext.size === 0
+    const newRows = Number(isNewRow(versions))
     increaseCount(this.unhintedByTarget, target)
-    this.#notify(({ service }) => service.noteMissed(partition, target, Number(isNewRow)))
+    this.#notify(({ service }) => service.noteMissed(partition, target, newRows))
   }
 
   /** The hint of a write was lost or could not be stored. */

@@ -227,10 +227,15 @@ function openOverview(needs: OperationsNeeds, ownStatus: OwnStatus): OverviewSer
 function viewOf({
   ports: { config },
   network,
+  handoff: { store },
   requests
 }: OperationsNeeds): OverviewSources['view'] {
   const { selfId, cluster, peers, health, clock, backupTimes } = network
   const setup = { config, cluster, clock, backupTimes }
+  const hintsFullOn = (id: string): string[] =>
+    id === selfId
+      ? store.targets.filter((target) => store.isFullFor(target))
+      : (peers.ifUp(id)?.pong?.hints ?? []).flatMap(({ target, isFull }) => (isFull ? target : []))
   return (answers) => ({
     nowMs: clock.now(),
     ring: cluster.ring,
@@ -242,6 +247,7 @@ function viewOf({
         waiting: cluster.isWaiting(member.id),
         isReachable: peers.isRunning(member.id),
         acceptsWrites: health.accepts(member.id, 'value'),
+        hintsFullFor: hintsFullOn(member.id),
         featureLevelMax: peers.featureLevelMaxOf(member.id),
         answer: answers.get(member.id) ?? null
       })),

@@ -384,13 +384,14 @@ function openEntropyBudget(
   { network, marks, handoff }: RepairNeeds,
   service: RepairService
 ): EntropyBudget {
-  const { selfId, cluster, clock } = network
+  const { selfId, cluster, clock, peers } = network
   return new EntropyBudget({
     selfId,
     clock,
     marks,
     regionOf: cluster.regionOf,
     peers: () => idsOf(cluster.others),
+    isUp: (id) => peers.isUp(id),
     hints: handoff.store,
     delivery: handoff.delivery,
     service

@@ -182,7 +182,11 @@ export class OwnStatus {
       diskMinFreeBytes: disk.minFreeBytes ?? 0,
       entropy: repair.entropy
         .accounts()
-        .filter((each) => each.backlog + each.divergingPerSecond + each.convergingPerSecond > 0),
+        .filter(
+          (each) =>
+            each.hinted.length + each.backlog + each.divergingPerSecond + each.convergingPerSecond >
+            0
+        ),
       hints: hintsReport(hints),
       healing: {
         readRepairs: metrics.replicasReadRepaired,

@@ -95,7 +95,8 @@ export class PeerService implements PeerHandler {
         target,
         count: hints.countFor(target),
         places: hints.places.encode(target),
-        bytesInFlight: handoff.delivery.bytesInFlightTo(target)
+        bytesInFlight: handoff.delivery.bytesInFlightTo(target),
+        isFull: hints.isFullFor(target)
       })),
       stopping: lifecycle.isStopping
     }

@@ -237,7 +237,16 @@ export class Heartbeats {
 
 /** The part of a node's condition that decides where any peer sends requests. It omits the counts, which change at every beat. */
 function outlineOf({ acceptsWrites, fullDisk, behind, stopping, hints, lacking }: NodeCondition) {
-  return [acceptsWrites, fullDisk?.acceptsDeletes, behind, stopping, hints.length > 0, lacking]
+  const full = hints.filter(({ isFull }) => isFull).map(({ target }) => target)
+  return [
+    acceptsWrites,
+    fullDisk?.acceptsDeletes,
+    behind,
+    stopping,
+    hints.length > 0,
+    full,
+    lacking
+  ]
 }
 
 /** This node's successor in its region. The first node of a region also watches the first node of each other region. */

@@ -30,7 +30,8 @@ export function quorumUnavailable(
   what: 'read' | 'write',
   replicas: readonly string[],
   numbers: QuorumNumbers,
-  behind: readonly string[] = []
+  behind: readonly string[] = [],
+  fallbackRefusal: string | null = null
 ): AnnealError {
   const down = replicas.filter((id) => !context.isRunning(id))
   const reasons: string[] = []
@@ -41,6 +42,7 @@ export function quorumUnavailable(
   }
   if (down.length > 0) reasons.push(`down: ${down.join(', ')}`)
   if (behind.length > 0) reasons.push(`still catching up: ${behind.join(', ')}`)
+  if (fallbackRefusal !== null) reasons.push(fallbackRefusal)
   const why = reasons.length > 0 ? ` (${reasons.join('; ')})` : ''
   const message = `the ${what} needs ${numbers.needed} replicas, and ${numbers.answered} of ${numbers.asked} answered${why}`
   return new AnnealError(unavailableCode(context), message, { ...numbers, down })
@@ -63,6 +65,8 @@ interface FailedWrite {
   readonly numbers?: QuorumNumbers
   /** The details of a replica's `disk_full` refusal, which is newer than its last heartbeat. */
   readonly diskRefusalOf?: (replica: string) => ErrorDetails | undefined
+  /** Why a fallback has not taken the hint for a replica. */
+  readonly fallbackRefusal?: string | null
 }
 
 /**
@@ -72,7 +76,8 @@ interface FailedWrite {
 export function writeUnavailable(context: CoordinatorContext, write: FailedWrite): AnnealError {
   const { replicas, quorum, counts, numbers = shortfall(quorum, counts) } = write
   const full = fullDisks(context, write)
-  if (full.size === 0) return quorumUnavailable(context, 'write', replicas, numbers)
+  if (full.size === 0)
+    return quorumUnavailable(context, 'write', replicas, numbers, [], write.fallbackRefusal)
   const down = replicas.filter((id) => !context.isRunning(id))
   const disks = [...full].map(([id, disk]) => (disk ? `${id} (${describeSpace(disk)})` : id))
   const known = [...full.values()].filter((disk) => disk !== null)

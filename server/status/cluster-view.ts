@@ -36,9 +36,11 @@ export interface MemberStatus extends NodeStatus {
 
 export interface MemberView extends Member {
   readonly waiting: boolean
-  /** This field and the next come from this node's heartbeats. */
+  /** This field and the next two come from this node's heartbeats. */
   readonly isReachable: boolean
   readonly acceptsWrites: boolean
+  /** The nodes for which the member has no room for more hints. */
+  readonly hintsFullFor: readonly string[]
   /** The highest feature level that the member follows; 0 if it is down. */
   readonly featureLevelMax: number
   /** Null if the member was not asked, or has not answered. */

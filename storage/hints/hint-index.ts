@@ -26,6 +26,7 @@ class Totals {
   readonly stored = new MinimumTracker()
   /** The number of hints in each group of partitions. */
   readonly groups = new Map<number, number>()
+  readonly partitions = new Map<number, number>()
 }
 
 /** Running totals: the backlog per target, and the least counter per partition and incarnation. */
@@ -39,6 +40,7 @@ export class HintIndex {
     totals.bytes += hint.bytes
     totals.stored.add(hint.storedMs)
     increaseCount(totals.groups, groupOf(hint.partition))
+    increaseCount(totals.partitions, hint.partition)
     const dots = getOrCreate(this.#dots, hint.partition, () => new Map())
     for (const { dot } of hint.versions) {
       getOrCreate(dots, incarnationOf(dot.actor), () => new MinimumTracker()).add(dot.counter)
@@ -54,6 +56,8 @@ export class HintIndex {
       totals.stored.remove(hint.storedMs)
       const group = groupOf(hint.partition)
       if (increaseCount(totals.groups, group, -1) <= 0) totals.groups.delete(group)
+      if (increaseCount(totals.partitions, hint.partition, -1) <= 0)
+        totals.partitions.delete(hint.partition)
       if (totals.count <= 0) this.#targets.delete(hint.target)
     }
     const dots = this.#dots.get(hint.partition)
@@ -78,6 +82,10 @@ export class HintIndex {
 
   countFor(target: string): number {
     return this.#targets.get(target)?.count ?? 0
+  }
+
+  countsByPartition(target: string): ReadonlyMap<number, number> {
+    return this.#targets.get(target)?.partitions ?? new Map()
   }
 
   hasIn(target: string, group: number): boolean {

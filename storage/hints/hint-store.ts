@@ -13,7 +13,7 @@ import { bucketNameOf, modeOf } from '../rows/stored-bucket.ts'
 import { deletionsOf, type SystemRow, type SystemRowChange } from '../rows/system-rows.ts'
 import { merge } from '../versions/merge.ts'
 import { valueBytesOf } from '../versions/object-codec.ts'
-import { hashObject, type Versions } from '../versions/version.ts'
+import { hashObject, isNewRow, type Versions } from '../versions/version.ts'
 import type { Incarnation } from '../versions/version-vector.ts'
 import { type HintBacklog, HintIndex, type IndexedHint } from './hint-index.ts'
 import { HintIndexer } from './hint-indexer.ts'
@@ -33,6 +33,7 @@ import {
   parseHintRowKey,
   toStoredMs
 } from './hint-row.ts'
+import { type HintedRows, HintedRowsTally } from './hinted-rows.ts'
 
 export interface HintStoreOptions {
   readonly store: Pick<
@@ -81,6 +82,9 @@ export class HintStore {
   readonly #arriving = new HintIndex()
   /** The size of the largest hint since the start. */
   #largestBytes = 0
+  readonly #tally = new HintedRowsTally()
+  /** By target: the size of the latest hint that was over the limit. */
+  readonly #refusedBytes = new Map<string, number>()
 
   private constructor(options: HintStoreOptions) {
     this.#options = options
@@ -195,12 +199,14 @@ export class HintStore {
     const bytesOfOthers = this.#indexer.index.bytesOf(target) - (held?.bytes ?? 0)
     if (bytesOfOthers + bytes > bytesPerTargetMax) {
       this.counters.overflowed++
+      this.#refusedBytes.set(target, bytes)
       return null
     }
     this.counters.stored++
     this.onHint?.(key)
     this.#largestBytes = Math.max(this.#largestBytes, bytes)
     const hint = { target, partition: partitionOf(key), bytes, storedMs, versions: merged }
+    if (held === null && isNewRow(merged)) this.#tally.noteNewRow(target, hint.partition)
     this.#indexer.noteChange(row, held === null ? null : this.#indexed(held), hint)
     this.#options.onReplace(held === null ? 0 : held.bytes - row.length, content.length)
     return [
@@ -242,6 +248,23 @@ export class HintStore {
 
   countFor(target: string): number {
     return this.#indexer.index.countFor(target)
+  }
+
+  /** Returns what the hints since `forgetHinted` prove about the rows that the target lacks. It includes the expired ones. */
+  hintedRows(target: string): HintedRows[] {
+    return this.#tally.report(target, this.#indexer.index.countsByPartition(target))
+  }
+
+  /** Makes `hintedRows` begin again with the hints that are held now. */
+  forgetHinted(target: string): void {
+    this.#tally.forget(target)
+  }
+
+  /** Whether the latest hint that was refused would be refused again. One huge value does not make a nearly empty store full. */
+  isFullFor(target: string): boolean {
+    const { bytesPerTargetMax } = this.#options
+    const refusedBytes = Math.min(this.#refusedBytes.get(target) ?? 0, bytesPerTargetMax / 2)
+    return this.#indexer.index.bytesOf(target) + refusedBytes > bytesPerTargetMax
   }
 
   /** Returns the age of the target's oldest indexed hint, or null if it has none. */
@@ -299,7 +322,10 @@ export class HintStore {
     if (held === null) return 'gone'
     if (!equalBytes(held.objectHash, objectHash)) return 'changed'
     const row = hintRowKey(target, key)
-    this.#indexer.noteChange(row, this.#indexed(held), null)
+    const hint = this.#indexed(held)
+    const count = this.#indexer.index.countsByPartition(target).get(hint.partition) ?? 0
+    this.#tally.noteHeld(target, hint.partition, count)
+    this.#indexer.noteChange(row, hint, null)
     this.#options.onReplace(held.bytes - row.length, 0)
     const { store } = this.#options
     const deletions = deletionsOf([row, hintEntryKey(target, key)])

@@ -225,3 +225,8 @@ export function encodeMeta(writer: ByteWriter, meta: Meta): void {
   writer.varint(meta.length)
   for (const [name, value] of meta) writer.string(name).string(value)
 }
+
+/** Whether these are the versions of a row right after the write that has created it. */
+export function isNewRow(versions: Versions): boolean {
+  return versions.length === 1 && versions[0]?.causalContext.size === 0
+}

@@ -41,6 +41,8 @@ interface Attempt {
   readonly machine: QuorumWrite
   /** The last failure of each replica itself, never that of a fallback. Null until one has failed. */
   failures: Map<string, SentOutcome> | null
+  /** Why the latest fallback that has failed did not take its hint. */
+  fallbackRefusal: string | null
   /** Null until a fallback is needed. */
   unused: Fallbacks | null
 }
@@ -118,7 +120,13 @@ export class WriteReplication {
       isFar: (id) => cluster.isFar(id),
       takeFallback: (replica) => this.#takeFallback(replica)
     })
-    return { route, machine, failures: null, unused: handoff?.unused ?? null }
+    return {
+      route,
+      machine,
+      failures: null,
+      fallbackRefusal: null,
+      unused: handoff?.unused ?? null
+    }
   }
 
   #start(): void {
@@ -206,6 +214,7 @@ export class WriteReplication {
     const { machine, route } = attempt
     const isReplica = hintFor === '' && route.replicas.includes(node)
     if (hintFor !== '') this.#noteRemoteHint(node, outcome)
+    if (hintFor !== '' && outcome.kind === 'failure') attempt.fallbackRefusal = outcome.message
     if (isReplica && outcome.kind === 'acknowledged')
       this.#context.local.quarantine(this.#key, outcome.quarantined)
     else if (isReplica) attempt.failures = new Map(attempt.failures).set(node, outcome)
@@ -306,7 +315,7 @@ export class WriteReplication {
     }
   }
 
-  #missedQuorum({ machine, route, failures }: Attempt): AnnealError {
+  #missedQuorum({ machine, route, failures, fallbackRefusal }: Attempt): AnnealError {
     const { replicas, quorum } = route
     if (machine.decision === 'dropped') return bucketDropped(bucketNameOf(this.#key.bucket))
     const numbers = shortfall(quorum, machine.counts)
@@ -326,6 +335,6 @@ export class WriteReplication {
     }
     const counts = machine.mayCount
     const failed = { kind: this.#kind, replicas, quorum, counts, numbers, diskRefusalOf }
-    return writeUnavailable(this.#context, failed)
+    return writeUnavailable(this.#context, { ...failed, fallbackRefusal })
   }
 }

@@ -64,6 +64,9 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
     down,
     hung: unwritable > 0 ? hung : [],
     full: unwritable > 0 ? full : [],
+    fullOfHints: idsOf(liveness.members).filter(
+      (id) => unwritable > 0 && down.some((target) => liveness.hasFullHints(id, target))
+    ),
     lagging: idsOf(answered.filter(({ facts }) => unreadable > 0 && facts.behind.length > 0)),
     cutOff: idsOf(worseOff)
   }
@@ -133,28 +136,38 @@ function missesThrough(view: ClusterView, liveness: Liveness, canWrite: ReplicaF
 }
 
 /** The members that keep requests from their quorums, by cause. */
-type Obstacles = Record<'down' | 'hung' | 'full' | 'lagging' | 'cutOff', readonly string[]>
+type Obstacles = Record<
+  'down' | 'hung' | 'full' | 'fullOfHints' | 'lagging' | 'cutOff',
+  readonly string[]
+>
 
 function causesOf(
   { shortage }: ClusterView,
   liveness: Liveness,
-  { down, hung, full, lagging, cutOff }: Obstacles
+  { down, hung, full, fullOfHints, lagging, cutOff }: Obstacles
 ): string[] {
   return [
     down.length > 0 && liveness.sayDown(down),
     hung.length > 0 && liveness.sayHung(hung),
     full.length > 0 && liveness.namesThat(full, 'has a full disk', 'have full disks'),
+    fullOfHints.length > 0 &&
+      `${liveness.namesThat(fullOfHints, 'has', 'have')} no room for more hints`,
     lagging.length > 0 && liveness.namesThat(lagging, 'is catching up', 'are catching up'),
     cutOff.length > 0 && `${liveness.names(cutOff)} cannot reach enough replicas`,
     shortage !== null && `there are too few ${liveness.hosts.isShared ? 'hosts' : 'members'}`
   ].filter((cause) => cause !== false)
 }
 
-function adviceFor(liveness: Liveness, { down, hung, full, lagging, cutOff }: Obstacles): string {
+function adviceFor(
+  liveness: Liveness,
+  { down, hung, full, fullOfHints, lagging, cutOff }: Obstacles
+): string {
   const steps = [
     down.length > 0 && `bring back ${liveness.names(down)}`,
     hung.length > 0 && `repair the disk of ${liveness.names(hung)}`,
     full.length > 0 && `delete keys, or free or add disk space on ${liveness.names(full)}`,
+    fullOfHints.length > 0 &&
+      `raise \`hints.maxBytesPerTarget\` on ${liveness.names(fullOfHints)} if the outage lasts`,
     lagging.length > 0 && `let repair finish on ${liveness.names(lagging)}`,
     cutOff.length > 0 &&
       `repair the network of ${liveness.names(cutOff)}, or send the clients to other members`
@@ -181,7 +194,16 @@ function quorumCheck({ ring, quorumOf, hasFallbacks }: ClusterView, liveness: Li
     const down = hasFallbacks ? replicas.filter((id) => !liveness.reaches(from, id)) : []
     const spares = down.length === 0 ? [] : ring.preferenceList(partition).slice(replicas.length)
     const fallbacks = new Fallbacks(spares.filter(serves), replicas, ring)
-    for (const replica of down) if (fallbacks.take(replica) !== null) counted.add(replica)
+    // A coordinator asks one fallback for each replica, and the next ones for those that were refused.
+    for (let open = down; open.length > 0; ) {
+      open = open.filter((replica) => {
+        const fallback = fallbacks.take(replica)
+        if (fallback === null) return false
+        if (operation === 'w' && liveness.hasFullHints(fallback, replica)) return true
+        counted.add(replica)
+        return false
+      })
+    }
     return (from === null ? regions : [ring.regionOf(from)]).every((region) =>
       isMetBy(quorumOf(operation, partition, region), (id) => counted.has(id))
     )

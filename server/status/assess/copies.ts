@@ -15,6 +15,8 @@ interface AssessedCopy {
   readonly verifiedMs: number
   /** The least number of rows that the copy lacks by writes which other replicas could not send to it, and have no hint of. */
   readonly missedRows: number
+  /** Those of the missed writes that have created a row. */
+  readonly missedNewRows: number
 }
 
 /** The state of all copies of one partition. */
@@ -84,7 +86,7 @@ export function assessCopies({ ring }: ClusterView, liveness: Liveness): Partiti
     const copies = holders.map((node): AssessedCopy => {
       const own = known.filter(({ a, b }) => a === node || b === node)
       const verifiedMs = Math.max(neverMs, ...own.map(({ equalMs }) => equalMs))
-      const copy = { node, verifiedMs, missedRows: missedRowsOf(node, own, known) }
+      const copy = { node, verifiedMs, ...missedRowsOf(node, own, known) }
       return { ...copy, state: stateOf(copy, own) }
     })
     const answers = holders.flatMap((id) => liveness.member(id)?.answer ?? [])
@@ -188,10 +190,8 @@ function missedRowsOf(node: string, own: readonly ReplicaPair[], all: readonly R
     )
     return hasArrived ? [] : missed
   })
-  return Math.max(
-    Math.min(1, open.length),
-    sumOf(open, ({ newRows }) => newRows)
-  )
+  const missedNewRows = sumOf(open, ({ newRows }) => newRows)
+  return { missedNewRows, missedRows: Math.max(Math.min(1, open.length), missedNewRows) }
 }
 
 /**

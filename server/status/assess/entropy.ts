@@ -20,6 +20,8 @@ export interface NodeBacklog {
   readonly regions: string[]
   /** The number of rows that it lacks. */
   readonly backlog: number
+  /** The rows that have yet to be sent to it. Several holders may have hints of one row. */
+  readonly work: number
   /** The number of partitions in which it is known to lack rows. */
   readonly partitions: number
   /** Whether a backlog of 0 means anything: the member and enough of its fellow replicas have reported their rows. */
@@ -44,14 +46,13 @@ export function backlogsOf(
   states: readonly PartitionState[]
 ): NodeBacklog[] {
   const all = liveness.answered.flatMap(({ figures }) => figures.entropy)
-  const byCopies = gapsOf(ring, liveness, states)
+  const byCopies = gapsOf(ring, liveness, states, all)
   return liveness.members.map(({ id, region, answer }) => {
     const accounts = all.filter(({ node }) => node === id)
     const { backlog, divergingPerSecond, convergingPerSecond } = totalsOf(accounts)
-    // Hints and sessions know only a part of what a node lacks, and the numbers of keys show another part.
-    const { rows = 0, missedRows = 0, partitions = 0, isKnown = true } = byCopies.get(id) ?? {}
-    // The sessions of a running node find its missed rows again. While it is down, its backlog has only the hints.
-    const left = liveness.isUp(id) ? Math.max(backlog, missedRows, rows) : backlog + missedRows
+    // Hints, sessions and the numbers of keys each know only a part of what a node lacks, and the parts overlap.
+    const { rows = 0, partitions = 0, isKnown = true } = byCopies.get(id) ?? {}
+    const left = Math.max(rows, backlog - sumOf(accounts, ({ hints }) => hints))
     // The rates of a node that has just started still describe the time in which it was down.
     const isGrowing =
       !liveness.hasJustStarted(id) &&
@@ -63,6 +64,7 @@ export function backlogsOf(
       id,
       regions: [region, source?.region ?? region].sort(),
       backlog: left,
+      work: Math.max(left, backlog),
       partitions,
       isKnown: isKnown && answer !== null,
       divergingPerSecond,
@@ -73,16 +75,19 @@ export function backlogsOf(
   })
 }
 
-/**
- * Adds up what the copies of each member lack. `rows` follows from the numbers of keys. `missedRows` takes its place for a member that
- * has not reported any.
- */
-function gapsOf(ring: ClusterView['ring'], liveness: Liveness, states: readonly PartitionState[]) {
-  const gaps = new Map<
-    string,
-    Record<'rows' | 'missedRows' | 'partitions', number> & { isKnown: boolean }
-  >()
-  const noGap = () => ({ rows: 0, missedRows: 0, partitions: 0, isKnown: true })
+/** Adds up the least number of rows that each copy of a member lacks, by its hints, its missed writes and its number of keys. */
+function gapsOf(
+  ring: ClusterView['ring'],
+  liveness: Liveness,
+  states: readonly PartitionState[],
+  accounts: readonly Account[]
+) {
+  const gaps = new Map<string, Record<'rows' | 'partitions', number> & { isKnown: boolean }>()
+  const noGap = () => ({ rows: 0, partitions: 0, isKnown: true })
+  const hinted = Map.groupBy(
+    accounts.flatMap(({ node, hinted }) => hinted.map((one) => ({ ...one, node }))),
+    ({ node, partition }) => `${node} ${partition}`
+  )
   for (const [partition, { copies, keys }] of states.entries()) {
     const replicas = ring.replicas(partition)
     const keysOf = (id: string) => liveness.member(id)?.answer?.keys.counts[partition]
@@ -91,18 +96,24 @@ function gapsOf(ring: ClusterView['ring'], liveness: Liveness, states: readonly 
     const isKnown =
       2 * counted.length > replicas.length &&
       replicas.filter(liveness.isUp).length === counted.length
-    for (const { node, state, missedRows } of copies) {
-      if (!replicas.includes(node)) continue
+    for (const { node, state, missedRows, missedNewRows } of copies) {
       const gap = getOrCreate(gaps, node, noGap)
+      const holders = hinted.get(`${node} ${partition}`) ?? []
+      // Two holders may have hints of the same key, but only one write has created it.
+      const bounds = holders.map(({ rows }) => rows)
+      const newRows = sumOf(holders, (one) => one.newRows)
       const ownKeys = keysOf(node)
-      gap.isKnown &&= isKnown
-      if (lackingStates.includes(state) || missedRows > 0) gap.partitions++
-      // The counts of equal replicas differ too, by writes in transit and by tombstones that are being collected.
-      if (state === 'verified' || state === 'unverified') continue
-      // A missed overwrite changes no count, but a copy that differs lacks at least one row.
-      const least = state === 'differs' || state === 'repairing' ? Math.min(1, keys) : 0
-      if (ownKeys === undefined) gap.missedRows += missedRows
-      else gap.rows += Math.max(least, keys - ownKeys)
+      if (replicas.includes(node)) {
+        gap.isKnown &&= isKnown
+        if (lackingStates.includes(state) || missedRows > 0) gap.partitions++
+        // The counts of equal replicas differ too, by writes in transit and by tombstones that are being collected.
+        const isSuspect = state !== 'verified' && state !== 'unverified'
+        // A missed overwrite changes no count, but a copy that differs lacks at least one row.
+        if (state === 'differs' || state === 'repairing') bounds.push(Math.min(1, keys))
+        if (isSuspect && ownKeys === undefined) bounds.push(missedRows, missedNewRows + newRows)
+        else if (isSuspect && ownKeys !== undefined) bounds.push(keys - ownKeys)
+      }
+      gap.rows += Math.max(0, ...bounds)
     }
   }
   return gaps
@@ -137,7 +148,7 @@ function totalsOf(
 /** Estimates when the nodes will have all their rows. Returns null if their backlog does not shrink, has only begun to, or is 0. */
 export function secondsToConverge(nodes: readonly NodeBacklog[]): number | null {
   const tasks = nodes.map((node) => ({
-    left: node.backlog,
+    left: node.work,
     perSecond: Math.max(0, node.convergingPerSecond - node.divergingPerSecond)
   }))
   const isMeasured = nodes.some(({ backlog, isStarting }) => backlog > 0 && !isStarting)

@@ -95,6 +95,11 @@ export class Liveness {
     return answer ? answer.figures.nowMs - answer.facts.startedMs < startingMs : false
   }
 
+  /** Whether `holder` refuses further hints for `target`. */
+  hasFullHints(holder: string, target: string): boolean {
+    return this.member(holder)?.hintsFullFor.includes(target) === true
+  }
+
   /** The nodes that a member cannot reach. If it has not answered, they are those that cannot reach it. */
   missedBy(id: string): readonly string[] {
     return this.member(id)?.answer?.facts.down ?? this.downAsSeenBy(id)

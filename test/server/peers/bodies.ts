@@ -239,7 +239,10 @@ const heartbeat = {
   repairing: bool,
   lacking: fc.array(text, { maxLength: 3 }),
   hints: fc.array(
-    fc.record({ target: text, count: uint32, places: bytes, bytesInFlight: uint32 }, plain),
+    fc.record(
+      { target: text, count: uint32, places: bytes, bytesInFlight: uint32, isFull: fc.boolean() },
+      plain
+    ),
     {
       maxLength: 5
     }

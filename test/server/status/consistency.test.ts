@@ -6,7 +6,16 @@ import { type FakeNode, fakeView } from './fake-view.ts'
 const overviewOf = (...nodes: FakeNode[]) => describeCluster(fakeView(nodes)).overview
 const behind = (backlog: number, divergingPerSecond: number, convergingPerSecond: number) => ({
   entropy: [
-    { node: 'n3', region: '', backlog, divergingPerSecond, convergingPerSecond, lacksHints: false }
+    {
+      node: 'n3',
+      region: '',
+      backlog,
+      divergingPerSecond,
+      convergingPerSecond,
+      lacksHints: false,
+      hints: 0,
+      hinted: []
+    }
   ]
 })
 const halfDone = {

@@ -108,6 +108,7 @@ export function fakeView(
       waiting: false,
       isReachable: !node.isDown,
       acceptsWrites: !node.isDown,
+      hintsFullFor: [],
       featureLevelMax: node.isDown ? 0 : 1,
       answer,
       ...record

@@ -10,7 +10,15 @@ const source: FakeNode = { answer: keys(1_000_000), facts: { hasHttps: true } }
 
 /** A wiped n3 that has `own` keys in each partition. */
 function wiped(convergingPerSecond: number, own = 1000): FakeNode {
-  const account = { node: 'n3', region: '', backlog: 0, divergingPerSecond: 0, lacksHints: false }
+  const account = {
+    node: 'n3',
+    region: '',
+    backlog: 0,
+    divergingPerSecond: 0,
+    lacksHints: false,
+    hints: 0,
+    hinted: []
+  }
   const figures = { entropy: [{ ...account, convergingPerSecond }] }
   return { facts: { behind: [0, 1, 2, 3] }, answer: keys(own), figures }
 }
