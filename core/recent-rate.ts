@@ -59,6 +59,11 @@ export class RecentRate {
     return this.#samples.length <= risesMin + 1 || spanOf(latterHalf) < measuredMsMin
   }
 
+  /** For how long the total has been rising at about this rate. */
+  get measuredSeconds(): number {
+    return spanOf(this.#samples) / 1000
+  }
+
   /** Like `perSecond`, but 0 for a short burst, and soon after the total has stopped rising. */
   get lastingPerSecond(): number {
     const isLasting = spanOf(this.#samples) >= lasting.ms && this.#quietMs <= lasting.pauseMsMax

@@ -70,6 +70,7 @@ export class EntropyBudget {
         divergingPerSecond: rateOf('diverged').lastingPerSecond,
         convergingPerSecond: converging.perSecond,
         isStarting: converging.isStarting,
+        measuredSeconds: converging.measuredSeconds,
         lacksHints: rateOf('unhinted').lastingPerSecond > 0
       }
     })

@@ -258,15 +258,40 @@ function suspectsOf(
     const { a, session, differsMs } = pair
     const isRepairing = liveness.member(a)?.answer?.repairs.some(({ kind }) => kind !== 'dry run')
     const isEqualToThird = pairs.some((other) => other.a === a && other.equalMs > differsMs)
+    const absentee = absenteeOf(pair, pairs, liveness)
     // A repair that has made `a` equal to a third replica compares this pair next.
-    if (session === null && isRepairing && isEqualToThird) {
+    if (session === null && isRepairing && isEqualToThird && absentee !== pair.b) {
       suspects.set(a, 'copied')
       continue
     }
     const state = session?.state ?? (isShipping || isRepairing ? 'repairing' : 'differs')
-    for (const node of lackingSides(pair, disputes, partition, liveness)) suspects.set(node, state)
+    const lacking =
+      absentee === null ? lackingSides(pair, disputes, partition, liveness) : [absentee]
+    for (const node of lacking) suspects.set(node, state)
   }
   return suspects
+}
+
+/**
+ * Returns the one node of a differing pair that has evidently been away: it has missed writes without a hint, or has missed the
+ * latest rounds of comparisons. That is better evidence than the first rows of a session, which may be writes in transit.
+ */
+function absenteeOf(
+  { a, b }: ReplicaPair,
+  pairs: readonly ReplicaPair[],
+  liveness: Liveness
+): string | null {
+  const hasMissed = (id: string) => pairs.some((pair) => pair.b === id && pair.missed !== null)
+  const verifiedMs = (id: string) =>
+    Math.max(
+      neverMs,
+      ...pairs.flatMap((pair) => (pair.a === id || pair.b === id ? pair.equalMs : []))
+    )
+  const roundsMs = 2 * (liveness.member(a)?.answer?.facts.repairIntervalMs ?? Infinity)
+  const gapMs = verifiedMs(b) - verifiedMs(a)
+  if (Math.abs(gapMs) > roundsMs) return gapMs > 0 ? a : b
+  if (hasMissed(a) === hasMissed(b)) return null
+  return hasMissed(a) ? a : b
 }
 
 /**

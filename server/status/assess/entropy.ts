@@ -38,6 +38,10 @@ export interface NodeBacklog {
 const growthFactorMin = 1.1
 /** A smaller backlog of hints, in seconds of missed writes, is only on its way. */
 const backlogSecondsMin = 5
+/** On a busy machine, a repair begins several times slower than it goes on. So an estimate is at most this multiple of the measured time. */
+const forecastFactorMax = 10
+/** A rate that has held for this long is good for any estimate. */
+const measuredSecondsEnough = 30
 
 /** Adds up the entropy budgets of all nodes, by the member that lacks the rows. */
 export function backlogsOf(
@@ -49,10 +53,27 @@ export function backlogsOf(
   const byCopies = gapsOf(ring, liveness, states, all)
   return liveness.members.map(({ id, region, answer }) => {
     const accounts = all.filter(({ node }) => node === id)
-    const { backlog, divergingPerSecond, convergingPerSecond } = totalsOf(accounts)
+    const { divergingPerSecond, convergingPerSecond } = totalsOf(accounts)
     // Hints, sessions and the numbers of keys each know only a part of what a node lacks, and the parts overlap.
     const { rows = 0, partitions = 0, isKnown = true } = byCopies.get(id) ?? {}
-    const left = Math.max(rows, backlog - sumOf(accounts, ({ hints }) => hints))
+    const beyondHints = ({ backlog, hints }: Account) => {
+      if (hints === undefined) return backlog
+      // The first rows of a session may flow away from the member that lacks the rest.
+      return partitions > 0 ? backlog - hints : 0
+    }
+    const left = Math.max(rows, sumOf(accounts, beyondHints))
+    const work = Math.max(
+      left,
+      sumOf(accounts, (one) => (one.hints ?? 0) + beyondHints(one))
+    )
+    const neededSeconds = Math.min(
+      measuredSecondsEnough,
+      work / convergingPerSecond / forecastFactorMax
+    )
+    const isMeasured = (one: Account) =>
+      one.convergingPerSecond > 0 &&
+      !one.isStarting &&
+      (one.measuredSeconds ?? Infinity) >= neededSeconds
     // The rates of a node that has just started still describe the time in which it was down.
     const isGrowing =
       !liveness.hasJustStarted(id) &&
@@ -64,13 +85,13 @@ export function backlogsOf(
       id,
       regions: [region, source?.region ?? region].sort(),
       backlog: left,
-      work: Math.max(left, backlog),
+      work,
       partitions,
       isKnown: isKnown && answer !== null,
       divergingPerSecond,
       convergingPerSecond,
       isGrowing,
-      isStarting: accounts.every((one) => one.convergingPerSecond === 0 || one.isStarting === true)
+      isStarting: !accounts.some(isMeasured)
     }
   })
 }

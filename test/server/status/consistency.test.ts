@@ -13,7 +13,7 @@ const behind = (backlog: number, divergingPerSecond: number, convergingPerSecond
       divergingPerSecond,
       convergingPerSecond,
       lacksHints: false,
-      hints: 0,
+
       hinted: []
     }
   ]

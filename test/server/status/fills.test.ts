@@ -16,7 +16,7 @@ function wiped(convergingPerSecond: number, own = 1000): FakeNode {
     backlog: 0,
     divergingPerSecond: 0,
     lacksHints: false,
-    hints: 0,
+
     hinted: []
   }
   const figures = { entropy: [{ ...account, convergingPerSecond }] }
