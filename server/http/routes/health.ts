@@ -69,9 +69,12 @@ export function registerHealthRoutes(
     }
   )
 
-  const collect = host.share('metrics', async () => (await health.scrape()).getMetricsAsJSON())
+  const collect = host.share('metrics', async () => {
+    const metrics = await (await health.scrape()).getMetricsAsJSON()
+    // The label `node` keeps the series of the processes apart, so each sum has one term. By default, prom-client omits the start time.
+    return metrics.map((metric) => ({ ...metric, aggregator: 'sum' as const }))
+  })
   app.get('/metrics', { schema: metrics }, async ({ raw }, reply) => {
-    // The label `node` keeps the series of the processes apart.
     const source = host.isShared(raw)
       ? AggregatorRegistry.aggregate([...(await collect(raw)).results])
       : await health.scrape()

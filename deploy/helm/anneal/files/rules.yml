@@ -42,6 +42,7 @@ groups:
           runbook: docs/how-to/alerts.md#annealnodeslow
 
   # The processes of a host have the label `host`. It replaces their `instance`, so that an alert fires once for each host.
+  # On a shared port, they have one `instance`, and only `node` tells them apart.
   # A range can hold the series of a pod's old and new address. `address` keeps them apart until they are aggregated.
   - name: anneal-alerts
     rules:
@@ -49,9 +50,9 @@ groups:
       # for the cluster, and the rest are *isolated*. Each speaker counts, because only a node itself knows what data it lacks.
       - record: anneal:members_reached
         expr: >-
-          anneal_cluster_members - on (cluster, namespace, job, pod, instance)
-          sum by (cluster, namespace, job, pod, instance) (1 - anneal_peer_up)
-          or on (cluster, namespace, job, pod, instance) anneal_cluster_members
+          anneal_cluster_members - on (cluster, namespace, job, pod, instance, node)
+          sum by (cluster, namespace, job, pod, instance, node) (1 - anneal_peer_up)
+          or on (cluster, namespace, job, pod, instance, node) anneal_cluster_members
       - record: anneal:isolated
         expr: >-
           anneal:members_reached < bool on (cluster, namespace, job) group_left ()
@@ -59,24 +60,24 @@ groups:
       # An isolated node in a minority is itself the fault, so its complaints about its peers raise no alert.
       - record: anneal:cut_off
         expr: >-
-          anneal:isolated * on (cluster, namespace, job, pod, instance)
-          (2 * anneal:members_reached < bool on (cluster, namespace, job, pod, instance) anneal_cluster_members)
+          anneal:isolated * on (cluster, namespace, job, pod, instance, node)
+          (2 * anneal:members_reached < bool on (cluster, namespace, job, pod, instance, node) anneal_cluster_members)
       # How far behind each member is. Several nodes report the same member, so the highest figure counts, and never the sum.
       - record: anneal:rows_behind
         expr: >-
           max by (cluster, namespace, job, member) (
-          anneal_entropy_backlog_rows unless on (cluster, namespace, job, pod, instance) anneal:isolated == 1)
+          anneal_entropy_backlog_rows unless on (cluster, namespace, job, pod, instance, node) anneal:isolated == 1)
       # A node that knows of no missing rows reports 0. That must not stand in for a figure that the other nodes do not know yet.
       - record: anneal:partitions_behind
         expr: >-
           max by (cluster, namespace, job, member) (
           (anneal_repair_differing_partitions > 0 or anneal_repair_differing_partitions unless on (cluster, namespace, job, member) anneal:rows_behind > 0)
-          unless on (cluster, namespace, job, pod, instance) anneal:isolated == 1)
+          unless on (cluster, namespace, job, pod, instance, node) anneal:isolated == 1)
       - record: anneal:catch_up_seconds
         expr: >-
           max by (cluster, namespace, job, member) (
           (anneal_repair_catch_up_seconds > 0 or anneal_repair_catch_up_seconds unless on (cluster, namespace, job, member) anneal:rows_behind > 0)
-          unless on (cluster, namespace, job, pod, instance) anneal:isolated == 1)
+          unless on (cluster, namespace, job, pod, instance, node) anneal:isolated == 1)
       - record: anneal:host_down
         expr: avg without (node) (label_replace(anneal:up, "instance", "$1", "host", "(.+)")) < 1
 
@@ -125,7 +126,7 @@ groups:
       - alert: AnnealPeerDown
         expr: >-
           min by (cluster, namespace, job, peer) (label_replace(label_replace(
-          anneal_peer_up unless on (cluster, namespace, job, pod, instance) anneal:cut_off == 1,
+          anneal_peer_up unless on (cluster, namespace, job, pod, instance, node) anneal:cut_off == 1,
           "id", "$1", "peer", "(.+)"), "peer", "$1", "peer_host", "(.+)")) == 0
         for: 2m
         labels:
@@ -138,7 +139,7 @@ groups:
       - alert: AnnealDataUnavailable
         expr: >-
           max by (cluster, namespace, job, operation) (
-          anneal_cluster_unavailable_ratio unless on (cluster, namespace, job, pod, instance) anneal:isolated == 1) > 0
+          anneal_cluster_unavailable_ratio unless on (cluster, namespace, job, pod, instance, node) anneal:isolated == 1) > 0
         for: 1m
         labels:
           severity: critical
@@ -150,7 +151,7 @@ groups:
       - alert: AnnealNoVotingMajority
         expr: >-
           max by (cluster, namespace, job) (
-          anneal_cluster_problems{kind="votes"} unless on (cluster, namespace, job, pod, instance) anneal:isolated == 1) > 0
+          anneal_cluster_problems{kind="votes"} unless on (cluster, namespace, job, pod, instance, node) anneal:isolated == 1) > 0
         for: 1m
         labels:
           severity: critical
@@ -208,7 +209,7 @@ groups:
         # 20 times the default of repair.intervalMs. Pairs that were never compared count as infinitely old.
         expr: >-
           max by (cluster, namespace, job, pod, instance, peer) (label_replace(label_replace(label_replace(
-          anneal_repair_oldest_equal_age_seconds > 1200 unless on (cluster, namespace, job, pod, instance) anneal:cut_off == 1,
+          anneal_repair_oldest_equal_age_seconds > 1200 unless on (cluster, namespace, job, pod, instance, node) anneal:cut_off == 1,
           "instance", "$1", "host", "(.+)"), "id", "$1", "peer", "(.+)"), "peer", "$1", "peer_host", "(.+)"))
         for: 5m
         labels:
@@ -261,7 +262,7 @@ groups:
         expr: >-
           max by (cluster, namespace, job, pod, instance, target) (label_replace(label_replace(label_replace(
           (anneal_hints_bytes > 134217728 or anneal_hints_oldest_age_seconds > 5400)
-          unless on (cluster, namespace, job, pod, instance) anneal:cut_off == 1,
+          unless on (cluster, namespace, job, pod, instance, node) anneal:cut_off == 1,
           "instance", "$1", "host", "(.+)"), "id", "$1", "target", "(.+)"), "target", "$1", "target_host", "(.+)"))
         for: 5m
         labels:
