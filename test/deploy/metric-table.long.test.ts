@@ -12,6 +12,7 @@ import { clientOf } from '../cli/clone/clone-run.ts'
 import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { runAnneal } from '../processes/harness/run-anneal.ts'
 import type { ServerProcess } from '../processes/harness/server-process.ts'
+import { metricFaults } from '../server/node/metrics/metric-faults.ts'
 import { parseMetrics } from '../support/parse-metrics.ts'
 import { PrometheusProcess, type Sample } from './prometheus/prometheus-process.ts'
 
@@ -265,6 +266,18 @@ class Scenario {
     return label === 'member' || name.endsWith('_seconds') ? Math.max(...values) : total
   }
 }
+
+test('each metric that is 0 in all these states rises under some fault', () => {
+  const constant = rows.filter(([, ...cells]) => cells.every((cell) => cell === '0'))
+  const raised = Object.values(metricFaults).flatMap(({ raises }) => raises)
+  // The rows about n1 are controls. The same metrics rise for n4.
+  assert.deepEqual(
+    constant
+      .flatMap(([selector = '']) => (selector.endsWith('{member=n1}') ? [] : selector))
+      .sort(),
+    raised.map((name) => name.replaceAll('"', '')).sort()
+  )
+})
 
 const skip =
   spawnSync('prometheus', ['--version']).status !== 0 && 'NOT TRIED: prometheus is not installed'
