@@ -1,20 +1,8 @@
 #!/usr/bin/env node
 // Old versions of Node.js must be able to parse this file, so that they reach the version check.
 
-import { existsSync } from 'node:fs'
-
-const isCheckout = existsSync(new URL('../deploy/refresh-bundle.js', import.meta.url))
-
-const [major, minor] = process.versions.node.split('.').map(Number)
-if (major < 22 || (major === 22 && minor < 18)) {
-  const advice = isCheckout
-    ? 'after `npm ci`, `npx anneal` and `npm start` use the Node.js that the project pins'
-    : 'install a newer Node.js, and put it first on the PATH'
-  process.stderr.write(
-    `anneal: Node.js 22.18 or later is needed, this is ${process.version}; ${advice}\n`
-  )
-  process.exit(1)
-}
+/** The least minor version of each major one with which Anneal has been run. 23, 24.0 and 24.1 lack the diagnostics channels of HTTP/2. */
+const leastMinors = { 22: 18, 24: 2, 25: 0, 26: 0 }
 
 // Process 1 of a container ignores signals that have no handler.
 if (process.pid === 1) {
@@ -28,11 +16,22 @@ if (process.pid === 1) {
 // SIGHUP asks a node to reload. It must not end one that has yet to install its handler.
 if (process.argv[2] === 'start') process.on('SIGHUP', () => {})
 
+/** Says why the program cannot run, and what helps in a checkout or in an installed package. */
+async function fail(reason, inCheckout, inPackage) {
+  process.stderr.write(`anneal: ${reason}${(await isCheckout()) ? inCheckout : inPackage}\n`)
+  process.exitCode = 1
+}
+
+async function isCheckout() {
+  const { existsSync } = await import('node:fs')
+  return existsSync(new URL('../deploy/refresh-bundle.js', import.meta.url))
+}
+
 /** Loads the bundle, which is the only form in which the program runs. A checkout first rebuilds it if a source has changed. */
 async function load() {
   const { enableCompileCache, setSourceMapsSupport } = await import('node:module')
   const { isMainThread } = await import('node:worker_threads')
-  if (isCheckout) {
+  if (await isCheckout()) {
     enableCompileCache(`${import.meta.dirname}/../node_modules/.cache/compiled`)
     if (isMainThread) (await import('../deploy/refresh-bundle.js')).refreshBundle()
   }
@@ -41,15 +40,21 @@ async function load() {
   return import('../dist/server/main.js')
 }
 
-load().then(
-  (cli) => cli.main(process.argv.slice(2)),
-  (error) => {
-    const advice = isCheckout
-      ? 'run `npm ci` in the checkout to install the dependencies'
-      : 'the installation may be incomplete; install Anneal again'
-    process.stderr.write(
-      `anneal: the program cannot be loaded: ${error.stack}\nanneal: ${advice}\n`
-    )
-    process.exitCode = 1
-  }
-)
+const [major, minor] = process.versions.node.split('.').map(Number)
+if (minor >= leastMinors[major]) {
+  load().then(
+    (cli) => cli.main(process.argv.slice(2)),
+    (error) =>
+      fail(
+        `the program cannot be loaded: ${error.stack}\nanneal: `,
+        'run `npm ci` in the checkout to install the dependencies',
+        'the installation may be incomplete; install Anneal again'
+      )
+  )
+} else {
+  void fail(
+    `Node.js 22 from 22.18 on, or 24.2 to 26, is needed, this is ${process.version}; `,
+    'after `npm ci`, `npx anneal` and `npm start` use the Node.js that the project pins',
+    'install such a Node.js, and put it first on the PATH'
+  )
+}

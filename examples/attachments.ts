@@ -18,13 +18,8 @@ export async function filesOf(client: AnnealClient, user: string, limit: number,
   const range = { prefix: prefixOf(user), reverse: true, details: true, limit, cursor }
   const page = await retry(() => client.list('files', range))
   const files = (page.details ?? []).map(({ key, size, contentType, lastModified, meta }) => {
-    return {
-      key,
-      name: decodeURIComponent(meta.get('name') ?? ''),
-      size,
-      contentType,
-      lastModified
-    }
+    const name = decodeURIComponent(meta.get('name') ?? '')
+    return { key, name, size, contentType, lastModified }
   })
   return { files, cursor: page.cursor }
 }

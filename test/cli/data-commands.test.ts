@@ -254,7 +254,7 @@ test('wrong usage exits with 2 and sends no request', async (t) => {
     ['get', 'b', 'k', '--node', 'http://'],
     ['put', 'b', 'k', 'v', '--blind', '--context', 'c'],
     ['put', 'b', 'k'],
-    ...['', '0.5', '1 h', '1x', 'h', '-1', '1.5h', '1h30', '9999w', '1e9'].map((ttl) => [
+    ...['', '0.5', '1 hour', '1x', 'h', '-1', '1.5s', '1M', '1h30', '9999w', '1e9'].map((ttl) => [
       ...['put', 'b', 'k', 'v', `--ttl=${ttl}`]
     ]),
     ['demo', '--nodes', '0'],

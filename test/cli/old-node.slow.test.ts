@@ -26,10 +26,13 @@ test('the system Node.js gets an error if it is too old', { skip: !existsSync(ol
   const installed = run(oldNode, join(packageWithoutBundle(t), 'bin/anneal.js'), '--help')
   for (const ended of [inCheckout, installed]) {
     assert.equal(ended.status, 1)
-    assert.match(ended.stderr, /^anneal: Node\.js 22\.18 or later is needed, this is v.*\n$/)
+    assert.match(
+      ended.stderr,
+      /^anneal: Node\.js 22 from 22\.18 on, or 24\.2 to 26, is needed, this is v.*\n$/
+    )
   }
   assert.match(inCheckout.stderr, /; after `npm ci`/)
-  assert.match(installed.stderr, /; install a newer Node\.js/)
+  assert.match(installed.stderr, /; install such a Node\.js/)
   assert.doesNotMatch(installed.stderr, /npm/)
 })
 
@@ -45,4 +48,20 @@ test('a program that cannot be loaded advises `npm ci` only in a checkout', (t) 
   mkdirSync(join(folder, 'deploy'))
   writeFileSync(join(folder, 'deploy/refresh-bundle.js'), 'export function refreshBundle() {}')
   assert.equal(lastLine(), 'anneal: run `npm ci` in the checkout to install the dependencies')
+})
+
+test('only the versions of Node.js that have been run are admitted', () => {
+  const isAdmitted = (version: string) => {
+    const pretend = `Object.defineProperty(process.versions, 'node', { value: '${version}' })`
+    const { status, stderr } = run(
+      process.execPath,
+      `--import=data:text/javascript,${pretend}`,
+      program,
+      '--version'
+    )
+    assert.match(stderr, status === 0 ? /^$/ : /is needed/)
+    return status === 0
+  }
+  const versions = ['22.17.1', '22.18.0', '23.11.0', '24.1.0', '24.2.0', '26.0.0', '27.0.0']
+  assert.deepEqual(versions.filter(isAdmitted), ['22.18.0', '24.2.0', '26.0.0'])
 })

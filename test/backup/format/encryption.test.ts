@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { createDecipheriv, hkdfSync } from 'node:crypto'
+import { createCipheriv, createDecipheriv, hkdfSync } from 'node:crypto'
 import { test } from 'node:test'
 import { Envelope, KeyMismatch } from '../../../backup/format/encryption.ts'
 import { ByteWriter } from '../../../core/bytes.ts'
@@ -45,4 +45,19 @@ test('a missing, wrong or needless key is told apart from damage', () => {
     assert.throws(() => new Envelope(opener).open('here', part), KeyMismatch)
   }
   assert.throws(() => new Envelope('hunter2'), /at least 32 characters/)
+})
+
+test('a key with invisible bytes seals as the clean one, and still opens what 0.8.0 has sealed with it', () => {
+  const saved = `\ufeff${key} \r\n`
+  const part = new Envelope(saved).seal('here', content, new ByteWriter()).finish()
+  assert.deepEqual(new Envelope(key).open('here', part), content)
+
+  const salt = Buffer.alloc(32, 7)
+  const id = hkdfSync('sha256', saved, '', 'anneal backup key id', 8)
+  const aesKey = Buffer.from(hkdfSync('sha256', saved, salt, 'anneal backup here', 32))
+  const aes = createCipheriv('aes-256-gcm', aesKey, Buffer.alloc(12))
+  const head = [Buffer.of(2), Buffer.from(id), salt]
+  const earlier = Buffer.concat([...head, aes.update(content), aes.final(), aes.getAuthTag()])
+  assert.deepEqual(new Envelope(saved).open('here', earlier), content)
+  assert.throws(() => new Envelope(saved).forCleanKey().open('here', earlier), KeyMismatch)
 })

@@ -1,13 +1,18 @@
 import assert from 'node:assert/strict'
 import { createHash, randomBytes } from 'node:crypto'
 import { once } from 'node:events'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http'
 import { createServer as createSecureServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { type TestContext, test } from 'node:test'
-import { withCaBundle } from '../../../backup/target/s3-access.ts'
+import { s3AccessOf, withCaBundle } from '../../../backup/target/s3-access.ts'
+import { withProfile } from '../../../backup/target/s3-profile.ts'
 import { S3Target } from '../../../backup/target/s3-target.ts'
+import { ArchivedFile } from '../../../backup/target/target.ts'
 import { newAuthority, nodeTexts } from '../../server/tls/certificates.ts'
 
 const range = { start: 0, length: 100_000 }
@@ -109,4 +114,48 @@ test('AWS_CA_BUNDLE names the authority of the store', async (t) => {
   // A cancelled job still deletes, but makes only one attempt.
   const distrusting = new S3Target('b', [], access, AbortSignal.abort())
   await assert.rejects(distrusting.remove('packs/one'), /set AWS_CA_BUNDLE/)
+})
+
+const refusal = (code: string) => `<Error><Code>${code}</Code><Message>no</Message></Error>`
+
+test('an upload is sent again, whole, after an error that the SDK knows as transient', async (t) => {
+  const content = randomBytes(1_500_000)
+  const codes = ['RequestTimeout', 'SlowDown']
+  const received: Buffer[] = []
+  const store = await storeWith(t, async (request, response) => {
+    received.push(await buffer(request))
+    const code = codes.shift()
+    response.writeHead(code ? 400 : 200).end(code && refusal(code))
+  })
+  await store.write('packs/one', content)
+  assert.deepEqual(
+    received.map((body) => body.equals(content)),
+    [true, true, true]
+  )
+})
+
+test('a file in an archive tier is told apart from other refusals', async (t) => {
+  const store = await storeWith(t, (_, response) =>
+    response.writeHead(403).end(refusal('InvalidObjectState'))
+  )
+  await assert.rejects(store.read('packs/one', range), ArchivedFile)
+})
+
+test('a delete marker shows that the bucket is versioned', async (t) => {
+  for (const headers of [{}, { 'x-amz-delete-marker': 'true' }]) {
+    const store = await storeWith(t, (_, response) => response.writeHead(204, headers).end())
+    await store.remove('packs/one')
+    assert.equal(store.keepsDeleted, 'x-amz-delete-marker' in headers)
+  }
+})
+
+test('the profile gives the region and the addressing style, unless variables do', async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), 'anneal-profile-'))
+  t.after(() => rm(folder, { recursive: true }))
+  const file = join(folder, 'config')
+  await writeFile(file, '[profile shop]\nregion = eu-north-1\ns3 =\n  addressing_style = virtual\n')
+  t.mock.property(process, 'env', { HOME: folder, AWS_CONFIG_FILE: file, AWS_PROFILE: 'shop' })
+  assert.deepEqual(await withProfile(s3AccessOf({})), { region: 'eu-north-1', pathStyle: false })
+  const given = s3AccessOf({ AWS_REGION: 'eu-west-1', AWS_S3_FORCE_PATH_STYLE: 'TRUE' })
+  assert.deepEqual(await withProfile(given), { region: 'eu-west-1', pathStyle: true })
 })

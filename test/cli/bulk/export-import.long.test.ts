@@ -125,7 +125,7 @@ test('bad lines are named by number, and the others are imported in order', asyn
     '{"key":"k","text":"first"}\r',
     '',
     '{"key":"k",',
-    '{"key":"k","value":"not base64!"}',
+    '{"key":"k","base64":"not base64!"}',
     '{"key":"k","text":"x","ttl":5}',
     '{"key":"","text":"x"}',
     '{"key":"\xff","text":"x"}',

@@ -73,3 +73,19 @@ test('a line with too many JSON values is refused before it is parsed', () => {
   const text = '\\",{['.repeat(100_000)
   assert.equal(parseLine(Buffer.from(JSON.stringify({ key: 'k', text })))?.entry?.key, 'k')
 })
+
+test('a line without siblings must say how its value is encoded, unless `get --json` has printed it', () => {
+  const textOf = (fields: object) =>
+    String(
+      parseLine(Buffer.from(JSON.stringify({ key: 'k', ...fields })))?.entry?.siblings[0]?.value
+    )
+  assert.throws(() => textOf({ value: 'milk' }), /name the field text for plain text, or base64/)
+  const value = btoa('milk')
+  const forms = [
+    { text: 'milk' },
+    { base64: value },
+    { siblings: [{ value }] },
+    { found: true, value }
+  ]
+  assert.deepEqual(forms.map(textOf), Array(4).fill('milk'))
+})

@@ -57,25 +57,26 @@ test('an unknown variable is refused; the one for clients is not', () => {
 })
 
 test('an ill-typed value is shown with the allowed values', () => {
-  const problem = only(problems({ env: { ANNEAL_REPAIR__INTERVAL_MS: '5s' } }))
+  const problem = only(problems({ env: { ANNEAL_REPAIR__INTERVAL_MS: 'soon' } }))
   assert.equal(problem.setting, 'repair.intervalMs')
   assert.equal(problem.source, 'variable ANNEAL_REPAIR__INTERVAL_MS')
-  assert.match(problem.message, /^"5s" is not allowed; it takes a whole number of milliseconds/)
+  assert.match(problem.message, /^"soon" is not allowed; it takes a whole number of milliseconds/)
 })
 
 const refused = [
   ['limits: {maxValueBytes: 65 MiB}', 'limits.maxValueBytes'],
-  ['limits: {maxValueBytes: 16 MB}', 'limits.maxValueBytes'],
+  ['limits: {maxValueBytes: 16 M}', 'limits.maxValueBytes'],
   ['limits: {maxValueBytes: 0.3 B}', 'limits.maxValueBytes'],
   ['cluster: {partitions: 100}', 'cluster.partitions'],
   ['cluster: {partitions: 8192}', 'cluster.partitions'],
   ['cluster: {insecure: yes}', 'cluster.insecure'],
   ['node: {id: ../x}', 'node.id'],
-  ['node: {id: 7}', 'node.id'],
+  ['node: {id: -7}', 'node.id'],
+  ['repair: {intervalMs: 1M}', 'repair.intervalMs'],
   ['node: {http: "8801"}', 'node.http'],
   ['node: {http: "127.0.0.1:65536"}', 'node.http'],
   ['node: {advertisePeer: "10.0.0.1:0"}', 'node.advertisePeer'],
-  ['seeds: 127.0.0.1:9801', 'seeds'],
+  ['seeds: http://127.0.0.1:9801', 'seeds'],
   ['readRepair: {probability: 1.5}', 'readRepair.probability'],
   ['readRepair: {mode: sometimes}', 'readRepair.mode'],
   ['replication: {r: most}', 'replication.r'],

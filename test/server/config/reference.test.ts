@@ -18,7 +18,7 @@ test('the published schema accepts the same files as the program', () => {
   const schema: unknown = JSON.parse(publishedSchema())
   assert.ok(typeof schema === 'object' && schema !== null)
   const accepted = [{}, { node: { id: 'a' } }, { limits: { maxValueBytes: '2 MiB' } }]
-  const refused = [{ nodes: {} }, { node: { id: '' } }, { limits: { maxValueBytes: '2 MB' } }]
+  const refused = [{ nodes: {} }, { node: { id: '' } }, { limits: { maxValueBytes: '2 M' } }]
   for (const file of accepted) assert.equal(Value.Check(schema, file), true, JSON.stringify(file))
   for (const file of refused) assert.equal(Value.Check(schema, file), false, JSON.stringify(file))
 })
@@ -38,7 +38,7 @@ test('sizes round-trip through text', () => {
   for (const bytes of [0, 1, 1023, 1024, 1536, 16 * 1024 * 1024, 1024 ** 4, 5 * 1024 ** 5]) {
     assert.equal(parseByteSize(formatByteSize(bytes)), bytes)
   }
-  for (const text of ['', 'MiB', '1 MB', '1e3 B', '-1 B', '1  MiB', '1mib']) {
+  for (const text of ['', 'MiB', '1 M', '1e3 B', '-1 B', '1 iB', '1,5 GB']) {
     assert.equal(parseByteSize(text), null, text)
   }
 })

@@ -32,6 +32,10 @@ test('a rolling change of the secret waits until the node has recounted its rows
   assert.ok(host)
   await cluster.settle(host.stop())
   host.keys = keys
+  host.changeSettings([
+    'cluster.secret=the new secret of this test',
+    'cluster.previousSecret=simulated'
+  ])
   slowRecountsDown(t, cluster)
   assert.ok(await cluster.start())
   await cluster.time.advance(15_000)

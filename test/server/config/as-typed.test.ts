@@ -1,0 +1,62 @@
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { cleanSecret } from '../../../core/typed-text.ts'
+import { loadConfig } from '../../../server/config/load-config.ts'
+import { readSmallFile } from '../../../server/config/small-file.ts'
+
+const load = (yaml: string, env = {}) =>
+  loadConfig({ flags: { config: 'a.yaml' }, env, readFile: () => yaml })
+
+const equivalents = [
+  ['node: {id: 1}', 'node: {id: "1"}'],
+  ['node: {id: 007, zone: 1.10}', 'node: {id: "007", zone: "1.10"}'],
+  ['backup: {keep: 7}', 'backup: {keep: "7"}'],
+  ['seeds: 127.0.0.1:1, 127.0.0.1:2', 'seeds: ["127.0.0.1:1", "127.0.0.1:2"]'],
+  ['storage: {memory: 1 GB}', 'storage: {memory: 1000000000}'],
+  ['storage: {memory: 512Mi}', 'storage: {memory: 536870912}'],
+  ['storage: {memory: 1gib}', 'storage: {memory: 1073741824}'],
+  ['repair: {intervalMs: 1h30m}', 'repair: {intervalMs: 5400000}'],
+  ['log: {level: DEBUG}', 'log: {level: debug}'],
+  ['hints: {enabled: "False"}', 'hints: {enabled: false}'],
+  ['\ufeffnode:\r\n  id: a \r\n\r\n', 'node: {id: a}']
+] as const
+
+for (const [typed, clean] of equivalents) {
+  test(`${JSON.stringify(typed)} means ${clean}`, () => assert.deepEqual(load(typed), load(clean)))
+}
+
+test('an empty variable counts as unset, except that of the backup key', () => {
+  const file = 'node: {id: a}'
+  const empty = { ANNEAL_ID: '', ANNEAL_CLUSTER_SECRET_FILE: '', ANNEAL_LOG__LEVEL: ' ' }
+  assert.deepEqual(load(file, empty), load(file))
+  assert.throws(() => load(file, { ANNEAL_BACKUP__KEY: '' }), /backup\.key/)
+})
+
+test('the error names a path that no shell has expanded, and a seed with a scheme', () => {
+  for (const path of ['~/data', '$HOME/data', '%APPDATA%/data'])
+    assert.throws(() => load(`node: {data: "${path}"}`), /no shell replaces ~ or a variable/)
+  assert.throws(() => load('seeds: ["http://127.0.0.1:1"]'), /without a scheme/)
+})
+
+test('a file in UTF-16 or Latin-1 is refused with that cause', (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'anneal-typed-'))
+  t.after(() => rmSync(folder, { recursive: true }))
+  const file = join(folder, 'file')
+  const forms = [
+    ['\ufeffid: a', 'utf16le'],
+    ['id: a', 'utf16le'],
+    ['id: Zürich', 'latin1']
+  ] as const
+  for (const [text, encoding] of forms) {
+    writeFileSync(file, text, encoding)
+    assert.throws(() => readSmallFile(file, 'regular'), /not UTF-8/)
+  }
+})
+
+test('only the invisible bytes at the ends of a secret, and the form of its line ends, do not count', () => {
+  for (const saved of ['\ufeffa b\nc', 'a b\r\nc\r\n\r\n', ' a b\nc\t', 'a b\nc\u00a0\u200b'])
+    assert.equal(cleanSecret(saved), 'a b\nc')
+})
