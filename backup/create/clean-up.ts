@@ -27,14 +27,13 @@ export async function cleanUp(run: BackupRun, found: Inventory): Promise<Invento
   }
   const inventory = expired.length > 0 ? await readInventory(archive) : found
   const unused = await unusedFiles(target, inventory)
-  if (unused.length === 0) return inventory
-  await lock.confirm()
+  if (unused.length > 0) await lock.confirm()
   await forEachAtOnce(unused.values(), filesAtOnce, async (path) => {
     job.signal.throwIfAborted()
     await target.remove(path)
   })
   if (target.keepsDeleted) job.note(versionedNote)
-  return { ...inventory, packs: await target.list('packs') }
+  return unused.length === 0 ? inventory : { ...inventory, packs: await target.list('packs') }
 }
 
 /**

@@ -3,18 +3,18 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
-import { CredentialFiles } from '../../../server/tls/credential-files.ts'
+import { CredentialFiles, NotYetValid } from '../../../server/tls/credential-files.ts'
 import { HandshakePacer } from '../../../server/tls/endpoint.ts'
-import { brokenTexts, newAuthority, nodeTexts, pathsIn, writeTexts } from './certificates.ts'
+import { brokenTexts, days, newAuthority, nodeTexts, pathsIn, writeTexts } from './certificates.ts'
 
 const directory = await mkdtemp(join(tmpdir(), 'anneal-tls-'))
 after(() => rm(directory, { recursive: true, force: true }))
 const authority = await newAuthority()
 const good = await nodeTexts(authority)
 
-async function open(name: string, isMutual: boolean) {
+async function open(name: string, isMutual: boolean, texts = good) {
   const paths = pathsIn(directory, name)
-  await writeTexts(paths, good)
+  await writeTexts(paths, texts)
   const errors: object[] = []
   const log = { debug() {}, info() {}, warn() {}, error: (fields: object) => errors.push(fields) }
   const options = {
@@ -64,4 +64,10 @@ test('a flood of handshakes from one address does not delay another', () => {
   assert.equal(waits.filter((waitMs) => waitMs !== null).length, 110)
   assert.equal(pacer.reserve('peer', 0, 3000), 0)
   assert.equal(pacer.reserve('flood', 4000, 3000), 0)
+})
+
+test('a certificate that is not valid yet is told apart from an expired one, because a restart mends it', async () => {
+  await assert.rejects(open('early', true, await nodeTexts(authority, days(1, 2))), NotYetValid)
+  const expired = open('late', true, await nodeTexts(authority, days(-2, -1)))
+  await assert.rejects(expired, (thrown) => !(thrown instanceof NotYetValid))
 })
