@@ -89,7 +89,7 @@ test('an unsupported Node.js gets a one-line error', async (t) => {
     const ended = await runProcess(process.execPath, ['--require', pretend, program, 'demo'])
     assert.equal(ended.exitCode, 1)
     assert.equal(ended.stdout, '')
-    const line = new RegExp(`^anneal: Node\\.js 22\\.18 .* this is v${version}; .*npx anneal.*\\n$`)
+    const line = new RegExp(`^anneal: Node\\.js 22 from 22\\.18 .* this is v${version}; .*npx anneal.*\\n$`)
     assert.match(ended.stderr, line)
   }
 })
