@@ -4,20 +4,20 @@ name: anneal-regions
 # The same container as in docker-compose.yml, which explains it.
 x-node: &node
   image: ${ANNEAL_IMAGE:-anneal:local}
-  build:
-    context: .
-    dockerfile: deploy/Dockerfile
+  pull_policy: never
   restart: unless-stopped
   stop_grace_period: 300s
   init: true
   healthcheck:
     test:
       - CMD
-      - node
-      - -e
-      - >-
-        fetch('http://127.0.0.1:8801/readyz', { signal: AbortSignal.timeout(4000) })
-        .then((answer) => process.exit(answer.ok ? 0 : 1), () => process.exit(1))
+      - wget
+      - --no-verbose
+      - --no-proxy
+      - --tries=1
+      - --timeout=4
+      - --output-document=-
+      - http://127.0.0.1:8801/readyz
     interval: 10s
     timeout: 5s
     retries: 3
@@ -57,6 +57,10 @@ x-environment: &environment
 services:
   eu1:
     <<: *node
+    build:
+      context: .
+      dockerfile: deploy/Dockerfile
+    pull_policy: if_not_present
     hostname: eu1
     environment:
       <<: *environment

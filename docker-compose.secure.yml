@@ -22,21 +22,21 @@ x-node: &node
   healthcheck:
     test:
       - CMD
-      - node
-      - -e
-      - >-
-        https.get('https://localhost:8801/readyz',
-        { ca: fs.readFileSync('/credentials/ca.crt'), signal: AbortSignal.timeout(4000) },
-        (answer) => process.exit(answer.statusCode === 200 ? 0 : 1)).on('error', () => process.exit(1))
+      - wget
+      - --no-verbose
+      - --no-proxy
+      - --tries=1
+      - --timeout=4
+      - --output-document=-
+      - --ca-certificate=/credentials/ca.crt
+      - https://localhost:8801/readyz
   volumes:
     - credentials:/credentials:ro
 
 # Root owns the new volumes, and the group of the nodes may read what the job writes.
 x-job: &job
   image: ${ANNEAL_IMAGE:-anneal:local}
-  build:
-    context: .
-    dockerfile: deploy/Dockerfile
+  pull_policy: never
   user: '0:1000'
   read_only: true
   cap_drop:
@@ -48,6 +48,12 @@ services:
   # Runs at every `up`. It keeps the CA and the secrets, and renews the certificate for another year.
   setup:
     <<: *job
+    # docker-compose 1.29 needs this image before it builds that of n1. Two builds of one tag may fail, so it has its own.
+    image: ${ANNEAL_IMAGE:-anneal:local-setup}
+    build:
+      context: .
+      dockerfile: deploy/Dockerfile
+    pull_policy: if_not_present
     network_mode: none
     environment:
       HOSTS: n1,n2,n3,n4,n5,n6,${PUBLISH_ADDRESS:-127.0.0.1},${PUBLISH_NAMES:-localhost}

@@ -3,9 +3,7 @@
 
 x-node: &node
   image: ${ANNEAL_IMAGE:-anneal:local}
-  build:
-    context: .
-    dockerfile: deploy/Dockerfile
+  pull_policy: never
   restart: unless-stopped
   # Must cover the drain (http.drainMs, 5 s) and the writing of the key filters, up to 4 GB for 2 TB of data.
   # A node that is killed while stopping needs crash recovery.
@@ -16,11 +14,13 @@ x-node: &node
   healthcheck:
     test:
       - CMD
-      - node
-      - -e
-      - >-
-        fetch('http://127.0.0.1:8801/readyz', { signal: AbortSignal.timeout(4000) })
-        .then((answer) => process.exit(answer.ok ? 0 : 1), () => process.exit(1))
+      - wget
+      - --no-verbose
+      - --no-proxy
+      - --tries=1
+      - --timeout=4
+      - --output-document=-
+      - http://127.0.0.1:8801/readyz
     interval: 10s
     timeout: 5s
     retries: 3
@@ -66,6 +66,11 @@ x-environment: &environment
 services:
   n1:
     <<: *node
+    # Only n1 builds the image that all nodes use, because BuildKit may refuse several builds of one tag at once.
+    build:
+      context: .
+      dockerfile: deploy/Dockerfile
+    pull_policy: if_not_present
     hostname: n1
     environment:
       <<: *environment

@@ -1,15 +1,16 @@
 # The image of a node. Build it from the repository root: docker build -f deploy/Dockerfile -t anneal:local .
 # Works with both the classic builder and BuildKit.
 
-# The lock file pins the packages. For a reproducible image, also pin the base image by its digest:
-# --build-arg BASE=node@sha256:...
+# The lock file pins the npm packages. You can pin the base image by its digest: --build-arg BASE=node@sha256:...
 ARG BASE=node:24-bookworm-slim
 
-# The only install script that runs is the one that fetches the pinned Node.js.
 FROM ${BASE} AS build
+# Health checks use wget, because Node.js needs seconds to start on a busy machine. It has Debian's current version.
+RUN apt-get update && apt-get install --yes --no-install-recommends wget
 WORKDIR /source
 COPY .npmrc package.json package-lock.json ./
 COPY client/package.json client/
+# The only install script of npm that runs is the one that fetches the pinned Node.js.
 RUN npm ci --ignore-scripts && npm rebuild node
 COPY . .
 RUN node deploy/release/installed-tree.ts /image/app \

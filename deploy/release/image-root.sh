@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # image-root.sh ROOT: completes the file system of the image, which has the archive's content in ROOT/app already.
-# It adds a shell and a few tools for hooks and `docker exec`, and the libraries that they and Node.js load.
+# It adds a shell and a few tools for hooks, health checks and `docker exec`, and the libraries that they and Node.js load.
 set -euo pipefail
 root=$1
-tools=(/usr/bin/{base64,cat,cp,date,df,du,env,head,id,install,ls,mkdir,mv,readlink,rm,sh,sleep,tar})
+tools=(/usr/bin/{base64,cat,cp,date,df,du,env,head,id,install,ls,mkdir,mv,readlink,rm,sh,sleep,tar,wget})
 
 mkdir -p "$root"/{etc,usr/bin,usr/local/bin,var/lib/dpkg/status.d}
 ln -s usr/bin "$root/bin"

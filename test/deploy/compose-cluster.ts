@@ -17,12 +17,13 @@ export const nodeIds = ['n1', 'n2', 'n3', 'n4', 'n5'] as const
 export const sixNodeIds = [...nodeIds, 'n6'] as const
 export type NodeId = (typeof sixNodeIds)[number]
 
-/** Runs the cluster of docker-compose.yml with its own project name, secret and address. */
+/** Runs the cluster of a Compose file with its own project name, secret and address. */
 export class ComposeCluster {
   readonly project: string
+  file = 'docker-compose.yml'
   /** Null uses the default of a fresh clone. */
   secretFile: string | null = null
-  /** A file that changes docker-compose.yml. */
+  /** A file that changes `file`. */
   overrideFile: string | null = null
   profiles: readonly string[] = []
   readonly #command: readonly string[]
@@ -156,9 +157,7 @@ export class ComposeCluster {
 
   get #environment(): Readonly<Record<string, string>> {
     return {
-      COMPOSE_FILE: [join(root, 'docker-compose.yml')]
-        .concat(this.overrideFile ?? [])
-        .join(delimiter),
+      COMPOSE_FILE: [join(root, this.file)].concat(this.overrideFile ?? []).join(delimiter),
       COMPOSE_PROJECT_NAME: this.project,
       COMPOSE_PROFILES: this.profiles.join(),
       ANNEAL_IMAGE: image,

@@ -7,13 +7,14 @@ import { parseAddress } from '../../server/config/address.ts'
 import { loadConfig } from '../../server/config/load-config.ts'
 import { replicationOf } from '../../server/config/replicas-setting.ts'
 import type { Config } from '../../server/config/schema.ts'
-import { imageEnvironment } from './image-file.ts'
-import { readOnlyYaml, type YamlNode } from './yaml-document.ts'
+import { imageEnvironment, imageTools } from './image-file.ts'
+import { readOnlyYaml, YamlNode } from './yaml-document.ts'
 
 const compose = readOnlyYaml('docker-compose.yml')
 const services = compose.at('services')
 const nodeNames = services.keys.filter((name) => name.startsWith('n'))
 const regional = readOnlyYaml('docker-compose.regions.yml')
+const secure = readOnlyYaml('docker-compose.secure.yml')
 const regionalNames = regional.at('services').keys
 const serviceOf = (name: string) =>
   (regionalNames.includes(name) ? regional : compose).at('services', name)
@@ -185,12 +186,39 @@ test('containers have minimal privileges and bounded memory and logs', () => {
   for (const name of nodeNames) assert.equal(services.at(name, 'read_only').value, true)
 })
 
-test('the health check tests readiness and needs only Node.js', () => {
-  for (const name of nodeNames) {
-    const [kind, program, , script] = services.at(name, 'healthcheck', 'test').texts
-    assert.deepEqual([kind, program], ['CMD', 'node'])
-    assert.match(script ?? '', /127\.0\.0\.1:8801\/readyz/)
-    assert.doesNotThrow(() => new Function(script ?? ''))
+test('the health check asks once for readiness, with a small program of the image', () => {
+  const healthcheck = compose.at('x-node', 'healthcheck')
+  const [kind, program, ...args] = healthcheck.at('test').texts
+  assert.deepEqual([kind, program], ['CMD', 'wget'])
+  assert.ok(imageTools.includes('wget'))
+  assert.equal(args.at(-1), 'http://127.0.0.1:8801/readyz')
+  // Docker passes the proxy of its client to every container.
+  for (const option of ['--no-proxy', '--tries=1']) assert.ok(args.includes(option), option)
+  for (const name of [...nodeNames, ...regionalNames]) {
+    assert.deepEqual(serviceOf(name).at('healthcheck').value, healthcheck.value)
+  }
+  const secured = secure.at('services', 'n1', 'healthcheck', 'test').texts
+  assert.deepEqual(secured.slice(0, -2), healthcheck.at('test').texts.slice(0, -1))
+})
+
+test('one service builds each image, and comes before the others, which do not pull it', () => {
+  for (const file of [compose, regional, secure]) {
+    const all = file.at('services').keys.map((name) => {
+      const own = file.at('services', name)
+      const base = own.at('extends').value ? services.at(own.at('extends', 'service').text) : own
+      return new YamlNode(Object.assign({}, base.value, own.value), own.path)
+    })
+    const ours = all.filter((service) => service.at('image').text.includes('anneal:local'))
+    const byImage = Map.groupBy(ours, (service) => service.at('image').text)
+    assert.notEqual(byImage.size, 0)
+    for (const [builder, ...users] of byImage.values()) {
+      assert.equal(builder?.at('build', 'dockerfile').text, 'deploy/Dockerfile')
+      assert.equal(builder.at('profiles').value, undefined)
+      for (const user of users) {
+        assert.equal(user.at('build').value, undefined, user.path)
+        assert.equal(user.at('pull_policy').text, 'never')
+      }
+    }
   }
 })
 

@@ -22,7 +22,7 @@ export function composeSuite(command: readonly string[], version: string): void 
   describe(`${command.join(' ')} ${version}`, () => {
     const cluster = new ComposeCluster(command, `anneal-test-${randomBytes(4).toString('hex')}`)
 
-    before(() => cluster.run('build', '--quiet', 'n1'))
+    before(() => cluster.run('build', '--quiet'))
     after(() => cluster.remove())
 
     startupTests(cluster)
@@ -31,6 +31,7 @@ export function composeSuite(command: readonly string[], version: string): void 
     growthTests(cluster)
     overloadTest(cluster)
     cloneTest(cluster)
+    secureTest(cluster)
 
     test('removal leaves no container, volume or network', async () => {
       await cluster.remove()
@@ -62,8 +63,9 @@ function startupTests(cluster: ComposeCluster): void {
     await cluster.try('down', '--volumes')
   })
 
-  test('five nodes with default settings are healthy within a minute', async (t) => {
+  test('`up` builds a missing image, and five nodes with default settings are healthy within a minute', async (t) => {
     cluster.secretFile = null
+    await runCommand(['docker', 'image', 'rm', '--no-prune', image])
     await cluster.run('up', '--detach')
     t.diagnostic(`${await cluster.untilHealthy(nodeIds, healthyMs)} s`)
   })
@@ -282,6 +284,19 @@ function cloneTest(cluster: ComposeCluster): void {
     )
     await cluster.run('stop', 'n1')
     await data.expect('n3')
+  })
+}
+
+/** Replaces the cluster with that of docker-compose.secure.yml. */
+function secureTest(cluster: ComposeCluster): void {
+  test('the nodes with TLS and tokens become healthy', async () => {
+    await cluster.remove()
+    cluster.overrideFile = null
+    cluster.file = 'docker-compose.secure.yml'
+    await cluster.run('up', '--detach')
+    await cluster.untilHealthy(nodeIds, healthyMs)
+    assert.match(await cluster.inspect('n1', '{{.Config.Healthcheck.Test}}'), /https:/)
+    await cluster.run('exec', '-T', 'n1', 'anneal', 'token', 'create', 'shop')
   })
 }
 

@@ -17,3 +17,9 @@ export const imageEnvironment: Readonly<Record<string, string>> = Object.fromEnt
     [...line.matchAll(/(\w+)=(\S+)/g)].map(([, name = '', value = '']) => [name, value])
   )
 )
+
+const rootScript = readFileSync(join(root, 'deploy/release/image-root.sh'), 'utf8')
+
+/** The programs that the image has in /usr/bin. */
+export const imageTools: readonly string[] =
+  /^tools=\(\/usr\/bin\/\{(.+)\}\)$/m.exec(rootScript)?.[1]?.split(',') ?? []
