@@ -93,7 +93,12 @@ volumes: []
 volumeMounts: []
 
 networkPolicy:
+  # Needs a network plugin that enforces policies.
   enabled: true
+  # The clients outside the namespace of the release, such as applications, Prometheus or an ingress, as `from` entries of a NetworkPolicy:
+  #   - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: shop } }
+  # If there are none, a cluster without tokens admits only the pods of its namespace, and a cluster with tokens admits every client.
+  clients: null
 serviceMonitor:
   # Needs the Prometheus operator.
   enabled: false
