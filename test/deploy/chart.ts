@@ -1,6 +1,7 @@
 // `npm run suite -- chart`. It is no part of `npm test`, because it needs Helm.
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
@@ -261,11 +262,27 @@ test('the pre-stop hook runs the mounted script', () => {
   assert.ok(preStop.startsWith(`node ${script} `), preStop)
 })
 
-test('the grace period covers the handover of a full volume; a failed probe gets only the drain', () => {
-  const { http, repair } = configOf('anneal-0', '')
-  const size = set.at('volumeClaimTemplates', 0, 'spec', 'resources', 'requests', 'storage').text
-  const handoverSeconds = (Number.parseInt(size, 10) * 2 ** 30) / repair.maxBytesPerSecond
-  assert.ok(pod.at('terminationGracePeriodSeconds').number >= 2 * handoverSeconds)
+test('only the pods of its namespace and the named clients reach a cluster without tokens', () => {
+  const admitted = (values: string) =>
+    find('NetworkPolicy', 'anneal', render(values)).at('spec', 'ingress', 0, 'from').value
+  const named = 'networkPolicy.clients[0].namespaceSelector.matchLabels.team=shop'
+  const own = { podSelector: {} }
+  const shop = { namespaceSelector: { matchLabels: { team: 'shop' } } }
+  assert.deepEqual(admitted('redis.enabled=true,processes=2'), [own])
+  assert.deepEqual(admitted(named), [own, shop])
+  assert.deepEqual(admitted(`auth.enabled=true,${named}`), [own, shop])
+  assert.equal(admitted('auth.enabled=true'), undefined)
+})
+
+test('the grace period covers the leave of the largest node; a failed probe gets only the drain', () => {
+  const { http } = configOf('anneal-0', '')
+  const sizing = readFileSync(join(root, 'docs/how-to/size-a-cluster.md'), 'utf8')
+  const [, fillHours, handoverHours] =
+    /filled in (\d+) hours if the cluster is idle\. Its handover takes (\d+) more/.exec(sizing) ??
+    []
+  // Beside clients, both take twice as long.
+  const leaveSeconds = 2 * (Number(fillHours) + Number(handoverHours)) * 3600
+  assert.ok(pod.at('terminationGracePeriodSeconds').number >= leaveSeconds)
   const stopSeconds = Number(/sleep (\d+)/.exec(preStop)?.[1]) + http.drainMs / 1000
   for (const probe of ['startupProbe', 'livenessProbe']) {
     const seconds = container.at(probe, 'terminationGracePeriodSeconds').number

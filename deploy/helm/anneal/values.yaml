@@ -53,9 +53,10 @@ resources:
     memory: 2Gi
   limits:
     memory: 2Gi
-# A pod that is scaled away must hand over its rows in this time: 50 GiB take about an hour at 16 MiB/s.
+# A pod that is scaled away must hand over its rows in this time. Beside clients, 50 GiB take up to eight hours, and 500 GB nearly three days.
+# A pod that restarts waits at most this long for another one that is down. Otherwise it stops in about 20 seconds.
 # Any stopping pod also writes its key filters, so allow at least 300 seconds.
-terminationGracePeriodSeconds: 7200
+terminationGracePeriodSeconds: 259200
 
 # Two replicas on one machine would fail together. Turn this off only for a trial.
 onePodPerMachine: true
