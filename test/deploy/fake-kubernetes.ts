@@ -13,6 +13,8 @@ const hook = join(import.meta.dirname, '../../deploy/helm/anneal/files/pre-stop.
 export interface FakeKubernetes {
   /** The StatefulSet, or the status of an error. */
   answer: object | number
+  /** The answers to the next requests, which go before `answer`. */
+  readonly next: (object | number)[]
   /** Runs the preStop hook of a pod whose node listens at `url`. */
   preStop(pod: string, url: string): Promise<CommandOutcome>
 }
@@ -31,7 +33,7 @@ export async function startKubernetes(t: TestContext): Promise<FakeKubernetes> {
     const isAllowed =
       url === '/apis/apps/v1/namespaces/shop/statefulsets/anneal' &&
       headers.authorization === 'Bearer the-token'
-    const answer = isAllowed ? api.answer : 403
+    const answer = isAllowed ? (api.next.shift() ?? api.answer) : 403
     response.writeHead(typeof answer === 'number' ? answer : 200).end(JSON.stringify(answer))
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
@@ -42,6 +44,7 @@ export async function startKubernetes(t: TestContext): Promise<FakeKubernetes> {
   }
   const api: FakeKubernetes = {
     answer: 404,
+    next: [],
     preStop: (pod, url) =>
       tryCommand(
         [process.execPath, hook, folder],

@@ -1,5 +1,6 @@
 // The preStop hook. If the StatefulSet is scaling this pod away, the node hands over its rows before it stops.
 // After a rolling update, an eviction or a deletion, the pod returns with its volume and must stay a member.
+// It then keeps serving while the quorum needs it, because a rolling update deletes a pod even if another one is down.
 // Runs in the image, from the package folder, with nothing but Node.js: node pre-stop.ts SERVICE_ACCOUNT_FOLDER
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -14,16 +15,42 @@ interface StatefulSet {
   readonly spec: { readonly replicas: number; readonly ordinals?: { readonly start?: number } }
 }
 
+/** What becomes of this pod. With `refused` and `unreachable`, the API has not told. */
+type Fate = 'leaves' | 'returns' | 'ends' | 'refused' | 'unreachable'
+
+/** The fields of `anneal status --json` that the hook reads. */
+interface Status {
+  readonly health: { readonly state: string; readonly unreadable: number }
+  readonly tolerance: {
+    readonly groups: readonly { readonly members: readonly string[]; readonly spare: number }[]
+  }
+  readonly members: readonly Member[]
+}
+
+interface Member {
+  readonly id: string
+  readonly host: string
+  readonly state: string
+  readonly slowness: string | null
+  readonly behind: { readonly rows: number | null }
+}
+
 const apiAttempts = 5
 const apiTimeoutMs = 5000
 const leaveRetryMs = 30_000
+const statusAttempts = 3
+const statusTimeoutMs = 30_000
+const statusRetryMs = 5000
 
 const [accountFolder = ''] = process.argv.slice(2)
 const { ANNEAL_ID: pod = '', KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT } = process.env
 const [, setName, ordinal] = /^(.+)-(\d+)$/.exec(pod) ?? []
 
-/** Returns null if the StatefulSet was deleted. */
-async function readStatefulSet(): Promise<StatefulSet | null> {
+// A node with authentication has its root token at hand.
+const rootTokenFile = process.env['ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE']
+const env = { ANNEAL_TOKEN_FILE: rootTokenFile, ...process.env }
+
+async function getStatefulSet(): Promise<{ readonly code: number; readonly body: string }> {
   const read = (name: string) => readFileSync(join(accountFolder, name), 'utf8').trim()
   const request = {
     host: KUBERNETES_SERVICE_HOST,
@@ -36,42 +63,91 @@ async function readStatefulSet(): Promise<StatefulSet | null> {
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     get(request, resolve).on('error', reject)
   })
-  const body = await text(response)
-  if (response.statusCode === 404) return null
-  if (response.statusCode !== 200) throw new Error(`status ${response.statusCode}: ${body}`)
-  return JSON.parse(body)
+  return { code: response.statusCode ?? 0, body: await text(response) }
 }
 
 /** Zero replicas, like a deleted StatefulSet, stop the whole cluster: no node is left to take the rows. */
-function excludesPod(set: StatefulSet | null): boolean {
-  if (set === null || set.metadata.deletionTimestamp || set.spec.replicas === 0) return false
+function fateIn(set: StatefulSet): Fate {
+  if (set.metadata.deletionTimestamp || set.spec.replicas === 0) return 'ends'
   const index = Number(ordinal) - (set.spec.ordinals?.start ?? 0)
-  return index < 0 || index >= set.spec.replicas
+  return index < 0 || index >= set.spec.replicas ? 'leaves' : 'returns'
 }
 
-/** False if the API does not tell, because a needless leave would move all rows of the node. */
-async function isScaledAway(): Promise<boolean> {
+async function readFate(): Promise<Fate> {
+  let failure: Fate = 'unreachable'
   for (let attempt = 1; attempt <= apiAttempts; attempt++) {
     try {
-      return excludesPod(await readStatefulSet())
+      const { code, body } = await getStatefulSet()
+      if (code === 200) return fateIn(JSON.parse(body))
+      if (code === 404) return 'ends'
+      // An uninstall deletes the account of the pod and its role.
+      if (code === 401 || code === 403) failure = 'refused'
+      throw new Error(`status ${code}: ${body}`)
     } catch (error) {
       console.error(`pre-stop: cannot read the StatefulSet ${setName}: ${error}`)
       await sleep(attempt * 200)
     }
   }
-  console.error(`pre-stop: ${pod} stays a member; if it was scaled away, scale up again and retry`)
-  process.exitCode = 1
-  return false
+  return failure
 }
 
-// A node with authentication has its root token at hand.
-const rootTokenFile = process.env['ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE']
-const env = { ANNEAL_TOKEN_FILE: rootTokenFile, ...process.env }
-
-// If the leave is refused, the node keeps serving, and the operator has the grace period to react.
-while (await isScaledAway()) {
+/** Returns whether the node has left the cluster. */
+function leave(): boolean {
   console.error(`pre-stop: ${pod} is scaled away and leaves the cluster`)
-  const leave = ['bin/anneal.js', 'node', 'leave', pod, '--now']
-  if (spawnSync(process.execPath, leave, { stdio: 'inherit', env }).status === 0) break
-  await sleep(leaveRetryMs)
+  const command = ['bin/anneal.js', 'node', 'leave', pod, '--now']
+  return spawnSync(process.execPath, command, { stdio: 'inherit', env }).status === 0
+}
+
+/** Returns null if the node does not answer. */
+function readStatus(): Status | null {
+  for (let attempt = 1; attempt <= statusAttempts; attempt++) {
+    const { status, stdout, stderr } = spawnSync(
+      process.execPath,
+      ['bin/anneal.js', 'status', '--json'],
+      { env, encoding: 'utf8', timeout: statusTimeoutMs, maxBuffer: Infinity }
+    )
+    // The exit code is 3 for a degraded cluster.
+    if (status === 0 || status === 3) return JSON.parse(stdout)
+    console.error(`pre-stop: cannot read the status of the cluster: ${stderr}`)
+  }
+  return null
+}
+
+/**
+ * Lists the hosts that must recover before this pod may stop. A sick pod waits for none, and neither does a pod of a cluster
+ * that serves no key, because a restart may be what mends them.
+ */
+function awaitedHosts({ health, tolerance, members }: Status): string[] {
+  const serves = ({ state, slowness }: Member) => state === 'ready' && slowness === null
+  const own = members.filter(({ host }) => host === pod)
+  if (health.state === 'healthy' || health.unreadable === 1 || !own.some(serves)) return []
+  const partners = tolerance.groups
+    .filter((group) => group.spare === 0 && own.some(({ id }) => group.members.includes(id)))
+    .flatMap((group) => group.members)
+  const awaited = members
+    .filter(({ id, host }) => host !== pod && partners.includes(id))
+    .filter((member) => !serves(member) || member.behind.rows !== 0)
+  return [...new Set(awaited.map(({ host }) => host))]
+}
+
+function isNeeded(): boolean {
+  const status = readStatus()
+  const hosts = status === null ? [] : awaitedHosts(status)
+  if (hosts.length === 0) return false
+  console.error(`pre-stop: ${pod} waits for ${hosts.join(', ')}, to keep the quorum`)
+  return true
+}
+
+// If the leave is refused, or another pod stays down, the node keeps serving, and the operator has the grace period to react.
+let fate = await readFate()
+while ((fate === 'leaves' && !leave()) || (fate === 'returns' && isNeeded())) {
+  await sleep(fate === 'leaves' ? leaveRetryMs : statusRetryMs)
+  const next = await readFate()
+  // The machine that is down may have served the API too, so the wait outlasts an outage of the API.
+  if (fate === 'leaves' || next !== 'unreachable') fate = next
+}
+// A needless leave would move all rows of the node, so the hook does not guess.
+if (fate === 'refused' || fate === 'unreachable') {
+  console.error(`pre-stop: ${pod} stays a member; if it was scaled away, scale up again and retry`)
+  process.exitCode = 1
 }

@@ -1,6 +1,16 @@
 {{- if and .Release.IsInstall (lt (int .Values.replicas) (int .Values.initialReplicas)) }}
 {{- fail "replicas is less than initialReplicas, so the cluster would never bootstrap; set both to the same number" }}
 {{- end }}
+{{- /* For 0.8.0 peers: their hook does not wait for a pod that is down, and a new hook reaches a running pod too late. */}}
+{{- $hook := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-hooks" .Release.Name) | dig "data" "pre-stop.ts" "" }}
+{{- if and $hook (not (contains "isNeeded" $hook)) }}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- $ready := dig "status" "readyReplicas" 0 $live | int }}
+{{- $wanted := dig "spec" "replicas" 0 $live | int }}
+{{- if and (gt $ready 0) (lt $ready $wanted) }}
+{{- fail (printf "only %d of %d pods are ready, so this upgrade could stop the quorum; bring the others back first, with the installed chart if they need other values" $ready $wanted) }}
+{{- end }}
+{{- end }}
 {{- /* The probes need neither a token nor a client certificate, and the kubelet does not verify the node's. */}}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled }}
 apiVersion: apps/v1
@@ -13,6 +23,7 @@ spec:
   serviceName: {{ .Release.Name }}-peers
   replicas: {{ .Values.replicas }}
   # No pod is ready until all know each other, so an ordered start would never finish.
+  # With this policy, a rolling update deletes a pod even if another one is down. The preStop hook then keeps the quorum.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   # The data outlives the pods. Delete the claims by hand to remove it.
@@ -35,7 +46,7 @@ spec:
       # Nodes find each other by DNS and need no service variables.
       enableServiceLinks: false
       serviceAccountName: {{ .Release.Name | quote }}
-      # Unless a pod is scaled away, it stops in 20 seconds at most: the preStop delay plus the drain.
+      # Unless a pod is scaled away or the quorum needs it, it stops in about 20 seconds: the preStop delay plus the drain.
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
@@ -126,7 +137,7 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 2
           lifecycle:
-            # Leave the cluster if this pod is scaled away, with the output in the container's log.
+            # Leave the cluster if this pod is scaled away, or else wait until the quorum can spare it. The output goes to the container's log.
             # Then keep serving until proxies have removed this pod from their endpoints.
             preStop:
               exec:
