@@ -7,7 +7,7 @@ image:
   tag: ''
   pullSecrets: []
 
-# The number of pods. Change only this to scale.
+# The number of pods. Change only this to scale, and do not use `kubectl scale`.
 replicas: 3
 # The first pods, which bootstrap the cluster and are its seeds. Set it to `replicas` at the installation, and then leave it.
 initialReplicas: 3
