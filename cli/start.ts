@@ -14,7 +14,7 @@ export function registerStart(program: CliCommand): void {
     summary: 'run one node in the foreground',
     details:
       'Without settings, the node starts a single-node cluster and serves with one copy of each key. If its peer address is not on loopback, it waits for anneal init or cluster.expectedNodes instead.\n\n' +
-      'SIGTERM and SIGINT stop the node gracefully. SIGHUP reloads the TLS files, the log level, the seeds, cluster.expectedNodes, and the interval, rate limits and CPU share of repair. Flags override ANNEAL_* variables, which override the configuration file.',
+      'SIGTERM and SIGINT stop the node gracefully. SIGHUP reloads the TLS files, the log level, the seeds, cluster.expectedNodes, and the interval, rate limits and latency target of repair. Flags override ANNEAL_* variables, which override the configuration file.',
     examples: [
       'start',
       'start --id n1 --data ./n1 --seeds 127.0.0.1:9801,127.0.0.1:9802',
