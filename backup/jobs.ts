@@ -7,13 +7,11 @@ import { createBackup } from './create/create-backup.ts'
 import { checkNewBackupKey } from './create/new-backup-key.ts'
 import { checkKeepRule } from './create/retention-rule.ts'
 import { readCatalog } from './format/catalog.ts'
-import { mayBeBackupKey } from './format/encryption.ts'
 import { type Action, Job } from './job.ts'
 import type { BackupJobContext, Courtesy } from './job-context.ts'
 import { checkHasKey, checkMayBePlain, checkNotVanished } from './known-targets.ts'
 import type { ArchiveAccess } from './open-archive.ts'
 import { type ArchiveDefaults, openJobArchive } from './open-job-archive.ts'
-import { opensBackup } from './read/backup-reader.ts'
 import type { Destination } from './read/destination.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
 import { restoreBackup } from './read/restore.ts'
@@ -55,7 +53,7 @@ export interface CreateBackupRequest extends JobRequest, BackupChoices {
 }
 
 export interface RestoreBackupRequest extends ReadBackupRequest, Omit<RestoreRequest, 'onlyKey'> {
-  /** The key of the encryption. Together with `bucket`, `key` names the one key to restore, unless it decrypts the backup. */
+  /** The key of the encryption. In a restore, `key` names the one key to restore. */
   readonly encryptionKey?: string
 }
 
@@ -143,53 +141,28 @@ export class Jobs {
   restore(request: RestoreBackupRequest): Job {
     const { destination, source, members, settings } = this.#options
     const { key, encryptionKey, s3, target = settings.target ?? '', ...choices } = request
-    const isAmbiguous =
-      key !== undefined &&
-      encryptionKey === undefined &&
-      !request.unencrypted &&
-      mayBeBackupKey(key)
     if (request.bucket === undefined) {
       if (request.into !== undefined) throw needsBucket('into')
-      if (key !== undefined && (encryptionKey !== undefined || !mayBeBackupKey(key)))
-        throw needsBucket('key')
+      if (key !== undefined)
+        throw needsBucket('key', '; give the key of the encryption as encryptionKey')
     }
-    if (key !== undefined && !isAmbiguous && request.prefix !== undefined)
+    if (key !== undefined && request.prefix !== undefined)
       throw new AnnealError('bad_parameter', 'give either key or prefix, but not both')
-    const access = { ...request, key: isAmbiguous ? key : encryptionKey || undefined }
+    const access = { ...request, key: encryptionKey || undefined }
     const earlier = this.all.filter(({ action }) => action === 'restore')
     return this.#start('restore', access, async (opened) => {
       const { job } = opened
       const lease = new RestoreLease(members.leases, job)
       job.reason = 'an earlier restore is still running on this node'
       while (earlier.some(isRunning)) await job.sleep(restorePollMs)
-      const other = isAmbiguous ? await this.#unlessKeyDecrypts(opened, request) : null
-      const namesKey = request.bucket !== undefined && (!isAmbiguous || other !== null)
-      const archive = other ?? opened.archive
-      const givenKey = other === null ? access.key : undefined
-      const secret = archive.envelope.isEncrypted ? (givenKey ?? settings.key ?? '') : undefined
+      const { isEncrypted } = opened.archive.envelope
+      const secret = isEncrypted ? (access.key ?? settings.key ?? '') : undefined
       await restoreBackup(
-        { ...opened, archive },
+        opened,
         { source, destination, members, lease, access: { target, s3, key: secret } },
-        { ...choices, ...(namesKey && key !== undefined && { onlyKey: key }) }
+        { ...choices, ...(key !== undefined && { onlyKey: key }) }
       )
     })
-  }
-
-  /**
-   * Returns the archive in which to restore the one key that a request names, or null if its `key` is that of the encryption.
-   * The clients of 0.6.0 send the key of the encryption in that field.
-   */
-  async #unlessKeyDecrypts({ archive, job }: BackupJobContext, request: RestoreBackupRequest) {
-    if (request.bucket === undefined || (await opensBackup(archive, request.backup))) return null
-    const other = openJobArchive(
-      this.#options,
-      'restore',
-      { ...request, key: undefined },
-      job.signal
-    )
-    if (!(await opensBackup(other, request.backup))) return null
-    checkHasKey(other, this.#options.knownTargets.get(job.target))
-    return other
   }
 
   /** Lists the backups of a target. Errors: `bad_parameter`, `backup_failed`, `overloaded`. */
@@ -297,6 +270,9 @@ function isRunning({ state }: Job): boolean {
   return state === 'running'
 }
 
-function needsBucket(field: string): AnnealError {
-  return new AnnealError('bad_parameter', `${field} needs bucket, the one bucket to restore`)
+function needsBucket(field: string, advice = ''): AnnealError {
+  return new AnnealError(
+    'bad_parameter',
+    `${field} needs bucket, the one bucket to restore${advice}`
+  )
 }

@@ -1,4 +1,4 @@
-import { type ConfigSources, loadConfig, warnOfIgnoredSettings } from './config/load-config.ts'
+import { type ConfigSources, loadConfig } from './config/load-config.ts'
 import { readRootTokens } from './gateway/root-tokens.ts'
 import { createLog } from './process/log.ts'
 import { descriptors } from './process/output.ts'
@@ -14,7 +14,6 @@ export async function checkConfig(sources: ConfigSources): Promise<void> {
   const { node, http } = config
   const descriptor = descriptors.errors
   const log = createLog({ level: 'warn', pretty: true, node: node.id, descriptor })
-  warnOfIgnoredSettings(config, log)
   await openTls(config, log)
   if (http.auth.rootTokenFile !== null) readRootTokens(http.auth.rootTokenFile)
 }

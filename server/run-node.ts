@@ -21,7 +21,6 @@ import { runWithDatabase } from '../storage/leveldb/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
 import { featureLevelMaxOf } from './cluster/feature-level.ts'
 import { followReplication } from './cluster/follow-replication.ts'
-import { warnOfIgnoredSettings } from './config/load-config.ts'
 import { bufferSlabBytes, memoryBudget } from './config/memory-budget.ts'
 import { processCount, reachable } from './config/processes.ts'
 import type { Config } from './config/schema.ts'
@@ -208,7 +207,6 @@ async function serve(
   onServing()
   // Node.js writes its compile cache at exit, which a killed process never reaches.
   flushCompileCache()
-  warnOfIgnoredSettings(config, log)
   logStartup(node)
   const failure = await ended.promise
   stopping.signal.removeEventListener('abort', end)

@@ -56,12 +56,6 @@ export async function openBackup(archive: Archive, id: string): Promise<BackupMa
   return manifest
 }
 
-/** Whether the archive's key opens the backup with this id or number, or else the newest. Errors: as `findBackups`. */
-export async function opensBackup(archive: Archive, wanted?: string): Promise<boolean> {
-  const id = (await findBackups(archive, wanted)).at(-1) ?? ''
-  return !('problem' in (await readBackupManifest(archive, id)))
-}
-
 /** Decoded rows take far more memory than their bytes, so a block is decoded in batches. A batch ends after this many varints. */
 const batchNumbersMax = 2 ** 14
 /** A restore also decodes the states of documents, so this many bytes of a row count as a varint. */

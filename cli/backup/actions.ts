@@ -62,8 +62,7 @@ export async function runBackupRestore(
   }
   const request = await jobRequest(call, target)
   await confirmRestore(call)
-  // An empty field tells the node that `key` is not that of the encryption. Nodes before 0.6.0 refuse the field.
-  const body = { ...request, key, encryptionKey: request.key ?? (key && '') }
+  const body = { ...request, key, encryptionKey: request.key }
   await followBackupJob(call, await startJobOnNode(call, 'restore', body))
 }
 

@@ -44,9 +44,7 @@ export function showExplanation(run: RepairRunStatus, explanation: Explanation):
     const rest = unnamed > 0 ? joinLines([`and ${showCount(unnamed, 'further difference')}`]) : ''
     sections.push(table(['key', 'partition', 'leaf', 'direction'], keyRows) + rest)
   }
-  // A node of release 0.4.0 has no key log, and reports none of this.
-  if (keyLog !== undefined) sections.push(showReads(run, keyLog))
-  sections.push(table(['', 'traffic', 'round trips'], costRows))
+  sections.push(showReads(run, keyLog), table(['', 'traffic', 'round trips'], costRows))
   return sections.join('\n')
 }
 

@@ -1380,7 +1380,7 @@ export interface BackupRequests {
      */
     readonly target?: string | undefined
     /**
-     * With bucket: restore only this key. Without bucket, or if it decrypts the backup, it stands for encryptionKey
+     * Restore only this key. Needs bucket
      */
     readonly key?: string | undefined
     /**

@@ -1,4 +1,3 @@
-import type { Log } from '../../core/ports.ts'
 import { amount } from '../../core/wording.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { isLoopback } from './address.ts'
@@ -149,11 +148,4 @@ function secretProblems(config: Config): Contradiction[] {
 /** Whether the operator has told the node to accept a second secret. */
 export function isChangingSecret({ cluster }: Config): boolean {
   return cluster.acceptNoSecret || (cluster.previousSecret ?? cluster.secret) !== cluster.secret
-}
-
-/** Warns of a setting that is accepted only so that the files of earlier releases still start. */
-export function warnOfIgnoredSettings({ repair }: Config, log: Log): void {
-  if (repair.cpuShare === null) return
-  const advice = 'remove it; to slow down a node that is catching up, lower repair.latencyTargetMs'
-  log.warn({ advice }, 'the setting repair.cpuShare has no effect any more')
 }

@@ -15,7 +15,6 @@ import {
   backupKey,
   backupTarget,
   bytes,
-  cores,
   durationMs,
   flag,
   fraction,
@@ -185,15 +184,6 @@ export const configSchema = {
     ),
     regionCompression: setting(flag, true, 'Compress messages to other regions.')
   },
-  durability: setting(
-    {
-      ...oneOf('fsync'),
-      allowed:
-        'only fsync, because the mode os was removed. Delete the setting; the data directory needs no change'
-    },
-    'fsync',
-    'Has no effect: every acknowledged write is on disk.'
-  ),
   hints: {
     enabled: setting(flag, true, 'Keep writes for unreachable replicas and deliver them later.'),
     maxBytesPerTarget: setting(
@@ -250,10 +240,6 @@ export const configSchema = {
       durationMs(1),
       50,
       'The target for the p99 latency of client requests. Above it, routine repair slows down and then pauses. While a node is catching up, its repair slows down above twice this target, and never pauses.'
-    ),
-    cpuShare: optional(
-      cores,
-      'This setting has no effect any more, and a node that has it logs a warning. A node that is catching up takes the time that the clients leave, within `repair.latencyTargetMs`.'
     ),
     scrubPeriodMs: setting(
       durationMs(0, yearMs),

@@ -185,12 +185,6 @@ export const fraction: ValueType<number> = {
   jsonSchema: { type: 'number', minimum: 0, maximum: 1 }
 }
 
-export const cores: ValueType<number> = {
-  kind: 'fraction',
-  allowed: 'a number of cores from 0.1 to 16',
-  jsonSchema: { type: 'number', minimum: 0.1, maximum: 16 }
-}
-
 export function oneOf<const Value>(...values: readonly Value[]): ValueType<Value> {
   const kind = typeof values[0] === 'number' ? 'number' : 'choice'
   return { kind, allowed: `one of ${values.join(', ')}`, jsonSchema: { enum: values } }

@@ -68,9 +68,7 @@ export const restoreBody = optionalFields({
   unencrypted,
   backup: text('An id or a number. Default: the newest'),
   bucket: text('Restore only this bucket'),
-  key: text(
-    'With bucket: restore only this key. Without bucket, or if it decrypts the backup, it stands for encryptionKey'
-  ),
+  key: text('Restore only this key. Needs bucket'),
   encryptionKey: text('The encryption key. If it is empty or absent: backup.key, or no encryption'),
   prefix: text('Restore only the keys with this prefix'),
   into: text('Write to this bucket instead. Needs bucket'),

@@ -116,7 +116,7 @@ test('a restore selects by bucket and prefix, renames, fills gaps, and can be a 
   )
 })
 
-test('`key` names the one key to restore, unless it decrypts the backup', async (t) => {
+test('`key` names the one key to restore, and never that of the encryption', async (t) => {
   const [cluster, encrypted] = [await empty(), temporaryTarget(t)]
   const [secret, long] = ['s'.repeat(32), 'l'.repeat(32)]
   await cluster.sim.settle(changeBucket(cluster.node('n1'), 'c', { type: 'consistent' }))
@@ -134,21 +134,21 @@ test('`key` names the one key to restore, unless it decrypts the backup', async 
   assert.equal(await outcomeOf({ target: plain, key: 'a' }), 1)
   assert.equal(await outcomeOf({ target: plain, key: long }), 1)
   assert.equal(await outcomeOf({ target: encrypted, key: long, encryptionKey: secret }), 1)
-  assert.equal(await outcomeOf({ target: encrypted, key: secret }), 3)
-  assert.match(String(await outcomeOf({ target: encrypted, key: long })), /with another key/)
+  assert.equal(await outcomeOf({ target: encrypted, encryptionKey: secret }), 3)
+  assert.match(
+    String(await outcomeOf({ target: encrypted, encryptionKey: long })),
+    /with another key/
+  )
   assert.match(
     String(await outcomeOf({ target: plain, key: secret })),
     /^backup [^s]* has no value/
   )
-  assert.match(
-    String(await outcomeOf({ target: encrypted, key: secret, encryptionKey: '' })),
-    /give its key/
-  )
+  assert.match(String(await outcomeOf({ target: encrypted, key: secret })), /give its key/)
   assert.throws(
     () => restore(cluster, { bucket: 'c', key: 'a', prefix: 'b' }),
     /either key or prefix/
   )
-  assert.throws(() => restore(cluster, { key: 'a' }), /key needs bucket/)
+  assert.throws(() => restore(cluster, { key: secret }), /key needs bucket.*as encryptionKey$/)
 })
 
 test('a value that has expired since the backup stays away', async () => {

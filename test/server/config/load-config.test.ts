@@ -24,17 +24,6 @@ function load(given: Given): Config {
   return loadConfig({ flags: given.flags ?? {}, env: given.env ?? {}, readFile })
 }
 
-test('durability os is refused as removed, from every source', () => {
-  const sources: Given[] = [
-    { flags: { set: ['durability=os'] } },
-    { env: { ANNEAL_DURABILITY: 'os' } },
-    { flags: { config: 'a.yml' }, files: { 'a.yml': 'durability: os' } }
-  ]
-  for (const given of sources)
-    assert.throws(() => load(given), /os was removed. Delete the setting/)
-  assert.equal(load({ env: { ANNEAL_DURABILITY: 'fsync' } }).durability, 'fsync')
-})
-
 test('the defaults apply if nothing is set', () => {
   const config = load({ env: { PATH: '/bin' } })
   assert.equal(config.node.id, 'n1')
@@ -89,13 +78,11 @@ test('every setting can be given by every one of its variables', () => {
     ['tracing.endpoint', 'http://127.0.0.1:4318'],
     ['storage.memory', '268435456'],
     ['repair.concurrency', '5'],
-    ['repair.cpuShare', '0.9'],
     ['seeds', '10.0.0.1:1, [::1]:2']
   ])
   const byKind = { text: '127.0.0.1:77', number: '2', fraction: '0.5', boolean: 'true' }
   const numbers = { bytes: '65537', duration: '4567', list: '', map: '', choice: '' }
-  // `durability` has one value, which a variable cannot change.
-  for (const setting of settings.filter(({ path }) => path !== 'durability')) {
+  for (const setting of settings) {
     const isName = ['id', 'host', 'zone', 'region', 'name'].includes(
       setting.path.split('.')[1] ?? ''
     )
