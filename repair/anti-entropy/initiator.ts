@@ -2,7 +2,7 @@ import { assert } from '../../core/assert.ts'
 import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { AnnealError, CallError, messageOf } from '../../core/errors.ts'
-import { leavesPerNode, leavesPerPartition, treeFanOut } from '../../core/limits.ts'
+import { leavesPerNode, treeFanOut } from '../../core/limits.ts'
 import { batches, distinct, sum, sumOf } from '../../core/lists.ts'
 import { ascending } from '../../core/order.ts'
 import type { RandomSource } from '../../core/ports.ts'
@@ -12,9 +12,7 @@ import {
   type RowsResponse
 } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
-import type { LeafCandidates } from '../../storage/merkle/leaf-listing.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { hasDot } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import { allows } from '../standings.ts'
@@ -23,14 +21,11 @@ import {
   checkMessage,
   decodeDeltas,
   decodeDotLists,
-  decodeHeaders,
-  decodeKeys,
   decodeRanges,
   digestLengths,
   encodeDeltas,
   encodeDigests,
   encodeDotLists,
-  encodeKeys,
   encodePage,
   encodeRanges,
   rowBytes,
@@ -48,16 +43,8 @@ import {
   type SnapshotTrees,
   settledLeaves
 } from './descent.ts'
-import {
-  candidateBytesMax,
-  candidatesIn,
-  inShare,
-  keyDigestOf,
-  type LeafShare,
-  numberOfLeaf,
-  prefixOf,
-  rowsReadFor
-} from './leaf-content.ts'
+import { LeafComparison } from './leaf-comparison.ts'
+import { keyDigestOf, prefixOf } from './leaf-content.ts'
 import type { Claim, PartitionLocks } from './partition-locks.ts'
 import {
   type MutableSessionCounters,
@@ -65,7 +52,14 @@ import {
   PartitionProgress
 } from './partition-progress.ts'
 import { encodeOffers, filterOffers, PeerFacts } from './peer-facts.ts'
-import { endWhenStill, gaveWay, mustGiveWay, type RepairHealth } from './session-limits.ts'
+import {
+  endWhenStill,
+  gaveWay,
+  mustGiveWay,
+  passMs,
+  perRequest,
+  type RepairHealth
+} from './session-limits.ts'
 import {
   noCounters,
   type PartitionOutcome,
@@ -76,18 +70,15 @@ import {
   type SessionProgress
 } from './session-outcome.ts'
 import {
-  type ComparedLeaf,
   exceptUnsettled,
-  type FactName,
   type InitiatorStream,
   type PartitionSnapshot,
-  type SessionObserver,
-  type SessionScope,
   type ShippedRow
 } from './session-ports.ts'
 import { initiatorStillMsMax, inLanes, SessionRequests } from './session-requests.ts'
+import type { SessionSpec } from './session-spec.ts'
 import { rowsBytesMax, type SessionPorts, SessionWorker } from './session-worker.ts'
-import { type LeafDifference, planTransfers, type RowTransfer } from './transfer-plan.ts'
+import type { RowTransfer } from './transfer-plan.ts'
 
 export interface InitiatorOptions extends SessionPorts {
   readonly selfId: string
@@ -97,40 +88,6 @@ export interface InitiatorOptions extends SessionPorts {
   readonly random: RandomSource
   /** Begins the call of a session. Returns null if the peer is down. */
   readonly openStream: (peer: string) => InitiatorStream | null
-}
-
-export interface SessionSpec {
-  readonly peer: string
-  /** The partitions to compare, the most urgent first. A partition that another session has locked ends as `busy`. */
-  readonly partitions: readonly number[]
-  /** Default: all keys. Only a catch-up may have a narrower scope. */
-  readonly scope?: SessionScope
-  /** The report table to prove. It must be older than every snapshot of the session. */
-  readonly table: FactName
-  /** When the two nodes connected, by the wall clock. An earlier write cannot still be in transit between them. */
-  readonly connectedSinceMs: number
-  /** Counts differences, but ships and proves nothing. */
-  readonly dryRun?: boolean
-  /**
-   * Makes the session a catch-up, which fills a partition or completes a layout. It fetches every write that the peer
-   * had at the start, and requires a peer that is not behind. It does not wait for the two to be equal: clients may
-   * keep writing, and the peer's disk may be full. It therefore records no proof of the pair.
-   */
-  readonly catchesUp?: boolean
-  /** By partition, the peer's low bound that a catch-up is to adopt. The peer must judge this node's versions below it. */
-  readonly lowBounds?: ReadonlyMap<number, number>
-  /**
-   * Whether the partition may do without a proof while either side deletes a large dropped bucket. All its leaves differ
-   * then, and no log explains them, so the session compares only the keys that the logs name. Default: no partition may.
-   */
-  readonly mayFollowLogs?: ((partition: number) => boolean) | undefined
-  /** Partitions whose trees both sides first recompute from the rows. */
-  readonly recompute?: readonly number[]
-  /** The partitions whose own trees this node need not recompute again. The sessions of a run share the set, and add to it. */
-  readonly recomputedHere?: Set<number>
-  readonly observer?: SessionObserver | undefined
-  /** Receives the partitions that are finished and unlocked while the session continues. */
-  readonly onReleased?: (outcomes: ReadonlyMap<number, PartitionOutcome>) => void
 }
 
 /** What the roots have shown. */
@@ -148,72 +105,12 @@ interface Fill extends MissingRange {
   readonly sender: 'peer' | 'self'
 }
 
-/**
- * `first` compares truncated digests. `wide` compares whole digests in leaves that showed no difference. `last` revisits
- * young differences, and leaves them to the next session if they are still young.
- */
-type Round = 'first' | 'wide' | 'last'
-
-/** The leaves that a round leaves to the later ones. */
-interface Revisits {
-  readonly matching: number[]
-  /** The leaves whose remainders differ. The same round lists them again. */
-  readonly unexplained: number[]
-  readonly young: Set<number>
-  /** The time after which all young writes should have reached both replicas. */
-  youngMs: number
-}
-
-/** Leaves that were listed together. `nowMs` is from before the listing, so that a write between the two listings counts as young. */
-interface Listing {
-  readonly leaves: readonly number[]
-  readonly contents: readonly ComparedLeaf[]
-  readonly nowMs: number
-}
-
-function partOf({ leaves, contents, nowMs }: Listing, start: number, end?: number): Listing {
-  return { leaves: leaves.slice(start, end), contents: contents.slice(start, end), nowMs }
-}
-
-/** Whether the listing has the rows of candidates. Otherwise all its leaves are whole. */
-function hasCandidates({ contents }: Listing): boolean {
-  return contents[0]?.candidates !== undefined
-}
-
-/** Returns the fields of a LeavesRequest that tell the responder which rows to list. */
-function encodeCandidates(listing: Listing) {
-  if (!hasCandidates(listing)) return {}
-  const { contents } = listing
-  const unknown = Buffer.alloc(digestLengths.remainder)
-  return {
-    candidates: encodeKeys(contents.flatMap(({ candidates = [] }) => candidates)),
-    remainders: Buffer.concat(contents.map(({ remainder }) => remainder ?? unknown))
-  }
-}
-
-/** Returns the bytes that the candidates count as. A request then has about `perRequest.rows` of them at most. */
-function weightOfCandidates({ candidates }: LeafCandidates): number {
-  const bytes = sumOf(candidates, ({ row }) => row.length)
-  return Math.max(bytes, Math.min(1, candidates.length / perRequest.rows) * candidateBytesMax)
-}
-
-/**
- * The time after which a pass starts no further partition, so that the finished ones get their proofs. Filling a new
- * disk can take days, and each proven partition already serves reads.
- */
-const passMs = 30_000
 /** The most leaves or rows in a short pass. This many take about a second. */
 const shortPassMax = 1000
-/** The most items in one request. The digests of the nodes take less than 64 KiB. */
-const perRequest = { roots: 4096, nodes: 682, leaves: 256, rows: 1024, quarantined: 1000 }
-const rowsPerLeafMin = perRequest.rows / perRequest.leaves
 /** A transfer of up to this many rows asks for the new roots, which usually saves the next pass. */
 const rowsWithRootsMax = 64
-/** The most rows that a request lists. It has more than `perRequest.rows` only if a leaf is unusually large. */
-const listedRowsMax = 16_384
 /** In a request for rows, this many dots take as much room as is planned for one row. */
 const dotsPerFetchedRow = 32
-const wholeLeaf: LeafShare = { share: 0, shareBits: 0 }
 const saltBytes = 8
 
 const busyHere = 'this node is comparing the partition with another node'
@@ -525,273 +422,23 @@ export class InitiatorSession {
 
   // Step 3: the leaves
 
-  /** Compares and repairs the leaves. Resolves with those of the partitions that it did not start within `passMs`. */
-  async #repairLeaves(leaves: readonly number[]): Promise<number[]> {
-    const revisits: Revisits = { matching: [], unexplained: [], young: new Set(), youngMs: 0 }
-    const deferred: number[] = []
-    this.#counters.leavesToCompare = 0
-    for (const [partition, { length }] of Map.groupBy(leaves, partitionOfLeaf)) {
-      this.#progressOf(partition).expectLeaves(length)
-    }
-    const runRound = async (round: Round, all: readonly number[]) => {
-      this.#counters.leavesToCompare += all.length
-      for (let left = all; left.length > 0; left = revisits.unexplained.splice(0).sort(ascending)) {
-        const chunks = round === 'first' ? this.#chunksInTime(left, deferred) : this.#chunksOf(left)
-        await inLanes(this.#listAll(chunks), (listing) => this.#repair(listing, round, revisits))
-      }
-    }
-    await runRound('first', leaves)
-    await runRound('wide', revisits.matching.toSorted(ascending))
-    if (revisits.young.size > 0) await this.#worker.sleep(revisits.youngMs)
-    await runRound('last', [...revisits.young].sort(ascending))
-    return deferred
-  }
-
-  /** Groups leaves for their requests. A leaf that the key logs may explain counts as small, however many rows it has. */
-  #chunksOf(leaves: readonly number[]): Generator<number[]> {
-    return batches(leaves, perRequest.rows, (leaf) =>
-      this.#mayExplain(leaf) ? rowsPerLeafMin : this.#weightOf(leaf)
-    )
-  }
-
-  /** Like `#chunksOf`, but after `passMs` it moves the leaves of further partitions to `deferred`. */
-  *#chunksInTime(leaves: readonly number[], deferred: number[]): Generator<number[]> {
-    const { clock } = this.#options
-    const endMs = this.#spec.dryRun ? Infinity : clock.monotonic() + passMs
-    const started = new Set<number>()
-    const isStarted = (leaf: number) => started.has(partitionOfLeaf(leaf))
-    for (const chunk of this.#chunksOf(leaves)) {
-      if (clock.monotonic() < endMs) for (const leaf of chunk) started.add(partitionOfLeaf(leaf))
-      deferred.push(...chunk.filter((leaf) => !isStarted(leaf)))
-      yield chunk.filter(isStarted)
-    }
-  }
-
-  /** Lists the leaves of one request at a time, so that each listing is fresh when it is compared. */
-  async *#listAll(chunks: Iterable<number[]>): AsyncGenerator<Listing> {
-    const worker = this.#worker
-    const list = async (read: () => Promise<ComparedLeaf[]>): Promise<Listing> => {
-      const nowMs = this.#options.clock.now()
-      const contents = await read()
-      this.#counters.rowsRead += rowsReadFor(contents)
-      return { leaves: contents.map(numberOfLeaf), contents, nowMs }
-    }
-    for (const chunk of chunks) {
-      const leaves = chunk.filter((leaf) => this.#progressOfLeaf(leaf).phase === 'comparing')
-      const whole = new Set(leaves.sort(ascending))
-      for await (const found of this.#candidatesOf(leaves.filter((one) => this.#mayExplain(one)))) {
-        const worthwhile = found.filter((each) => this.#isWorthLookups(each))
-        for (const each of worthwhile) whole.delete(numberOfLeaf(each))
-        const named = worthwhile.filter(({ candidates }) => candidates.length > 0)
-        this.#counters.leavesToCompare -= worthwhile.length - named.length
-        for (const alike of Map.groupBy(named, (each) => this.#followsLogs(each)).values()) {
-          for (const some of batches(alike, candidateBytesMax, weightOfCandidates))
-            yield await list(() => worker.lookUp(some))
-        }
-      }
-      for (const some of batches(whole, perRequest.rows, (leaf) => this.#weightOf(leaf)))
-        yield await list(() => worker.list(some))
-    }
-  }
-
-  /** Yields the keys that either side has logged in the ascending leaves since the last proof of the two. */
-  async *#candidatesOf(leaves: readonly number[]): AsyncGenerator<LeafCandidates[]> {
-    for (let left = leaves; left.length > 0; ) {
-      const ours = await this.#worker.loggedKeys(left)
-      const value = { leafDeltas: encodeDeltas(left.slice(0, ours.length)) }
-      const { leafCount, keys } = await this.#peer.ask({ case: 'candidates', value })
-      checkMessage(leafCount > 0 && leafCount <= ours.length, 'the response is about other leaves')
-      const all = ours.slice(0, leafCount).flat().concat(decodeKeys(keys))
-      const isWanted = (key: ObjectKey) => !this.#replica.isDropped(key)
-      yield candidatesIn(left.slice(0, leafCount), all, this.#replica.partitionCount).map((each) =>
-        this.#followsLogs(each) ? { ...each, candidates: each.candidates.filter(isWanted) } : each
-      )
-      left = left.slice(leafCount)
-    }
-  }
-
-  #followsLogs({ partition }: { readonly partition: number }): boolean {
-    return this.#progressOf(partition).followsLogs
-  }
-
-  #mayExplain(leaf: number): boolean {
-    return this.#asksForCandidates && this.#progressOfLeaf(leaf).unexplained.get(leaf) !== Infinity
-  }
-
-  /**
-   * Whether the candidates are worth their lookups. A lookup costs as much as scanning two rows, and starting a scan as much
-   * as two lookups. A leaf that was not explained is tried again only if a write has added a candidate since.
-   */
-  #isWorthLookups(found: LeafCandidates): boolean {
-    const { keys, unexplained } = this.#progressOf(found.partition)
-    const { length } = found.candidates
-    if (length === 0) return this.#followsLogs(found)
-    const isNew = length > (unexplained.get(numberOfLeaf(found)) ?? 0)
-    const isCheaper = length <= keys / leavesPerPartition / 2 + 2
-    return isNew && isCheaper && weightOfCandidates(found) <= candidateBytesMax
-  }
-
-  /** Returns the rows that a whole leaf counts as in a request. */
-  #weightOf(leaf: number): number {
-    return Math.max(rowsPerLeafMin, this.#progressOfLeaf(leaf).keys / leavesPerPartition)
-  }
-
-  async #repair(listing: Listing, round: Round, revisits: Revisits): Promise<void> {
-    const { nowMs } = listing
-    const counters = this.#counters
-    const differences = await this.#compareLeaves(listing, round)
-    const leaves = differences.filter(({ isExplained }) => isExplained).map(({ leaf }) => leaf)
-    counters.leavesCompared += leaves.length
-    if (hasCandidates(listing)) counters.leavesExplained += leaves.length
-    counters.leavesToCompare = Math.max(0, counters.leavesToCompare - leaves.length)
-    const transfers: RowTransfer[][] = []
-    for (const [i, difference] of differences.entries()) {
-      const { leaf, ours, theirs, isExplained } = difference
-      const progress = this.#progressOfLeaf(leaf)
-      if (!isExplained) {
-        const tried = listing.contents[i]?.candidates?.length ?? Infinity
-        progress.unexplained.set(leaf, progress.unexplained.has(leaf) ? Infinity : tried)
-        revisits.unexplained.push(leaf)
-      } else if (ours.length + theirs.length > 0) {
-        const due = this.#claim.catchesUp
-          ? this.#planCatchUp(difference, nowMs)
-          : this.#plan(difference, nowMs, round, revisits)
-        progress.countDifferences(due.length)
-        transfers.push(due)
-      } else if (round === 'first' && !hasCandidates(listing)) revisits.matching.push(leaf)
-      await this.#worker.giveWay()
-    }
-    if (this.#spec.dryRun) this.#reportUnrepaired(transfers.flat())
-    else await this.#transferRows(transfers.flat().map((each) => this.#withinRoom(each)))
-    if (round === 'first') for (const leaf of leaves) this.#progressOfLeaf(leaf).countLeaf()
-  }
-
-  /** Tells the observer of a dry run which keys differ. Any other session names the rows as it transfers them. */
-  #reportUnrepaired(transfers: readonly RowTransfer[]): void {
-    for (const { leaf, key, ship } of transfers)
-      this.#spec.observer?.found(key ?? { leaf }, ship === null ? 'self' : 'peer')
-  }
-
-  /** Sends a digest of each row, and resolves with the rows of either side that have no identical row on the other. */
-  async #compareLeaves(
-    listing: Listing,
-    round: Round,
-    share = wholeLeaf
-  ): Promise<LeafDifference[]> {
-    const { leaves } = listing
-    const contents = listing.contents.map((each) => inShare(each, share, this.#salt))
-    const elapsedMs = () => Math.ceil(this.#options.clock.monotonic() - this.#passStartedMs)
-    const contentsAfter = (ms: number) => contents.map((each) => this.#facts.contentOf(each, ms))
-    const sentAfterMs = elapsedMs()
-    const sent = contentsAfter(sentAfterMs)
-    const entries = sent.flatMap(({ rows }) => rows)
-    if (entries.length > listedRowsMax) return this.#compareInParts(listing, round, share)
-    // Candidates are few, and their names are longer than a whole digest. They therefore need no second, wide round.
-    const wide = round === 'wide' || hasCandidates(listing)
-    const width = wide ? digestLengths.wideEntry : digestLengths.entry
-    const value = {
-      leafDeltas: encodeDeltas(leaves),
-      rowCounts: sent.map(({ rows }) => rows.length),
-      entryDigests: Buffer.concat(entries.map((row) => row.entryDigest.subarray(0, width))),
-      wide,
-      elapsedMs: sentAfterMs,
-      ignoresRemainders: contents.every((each) => this.#followsLogs(each)),
-      ...encodeCandidates(listing),
-      ...share
-    }
-    const response = await this.#peer.ask({ case: 'leaves', value })
-    const headers = decodeHeaders(response)
-    const unexplained = new Set(decodeDeltas(response.unexplainedDeltas))
-    checkMessage(unexplained.size === 0 || hasCandidates(listing), 'a whole leaf is not explained')
-    this.#counters.rowsReadByPeer += response.rowsRead
-    this.#spec.observer?.comparedRows(
-      sumOf(sent.slice(0, headers.length), ({ rows }) => rows.length)
-    )
-    const unmatched = new Set(decodeDeltas(response.unmatchedDeltas).map((i) => entries[i]?.key))
-    checkMessage(!unmatched.has(undefined), 'an unmatched entry does not exist')
-    // The peer may have collected further versions while the request was on its way.
-    const current = contentsAfter(elapsedMs())
-    const differences = headers.map((theirs, i) => {
-      const [leaf, content] = [leaves[i], current[i]]
-      checkMessage(leaf !== undefined && content !== undefined, 'the response has too many leaves')
-      const ours = content.rows.filter(({ key }) => unmatched.has(key))
-      const isExplained = !unexplained.has(i) && contents[i]?.remainder !== null
-      return { leaf, ours, theirs, collectable: content.collectable, isExplained }
+  /** Compares and repairs the leaves. Resolves with those of the partitions that it did not start in time. */
+  #repairLeaves(leaves: readonly number[]): Promise<number[]> {
+    const comparison = new LeafComparison({
+      spec: this.#spec,
+      clock: this.#options.clock,
+      replica: this.#replica,
+      worker: this.#worker,
+      facts: this.#facts,
+      salt: this.#salt,
+      counters: this.#counters,
+      passStartedMs: this.#passStartedMs,
+      asksForCandidates: this.#asksForCandidates,
+      peer: () => this.#peer,
+      progressOf: (partition) => this.#progressOf(partition),
+      transfer: (transfers) => this.#transferRows(transfers.map((each) => this.#withinRoom(each)))
     })
-    const { length } = differences
-    if (length === leaves.length) return differences
-    if (length === 0) return this.#compareInParts(listing, round, share)
-    return [...differences, ...(await this.#compareLeaves(partOf(listing, length), round))]
-  }
-
-  /** Compares leaves that are too large for one message: the first apart from the others, or a single leaf in two halves. */
-  async #compareInParts(listing: Listing, round: Round, { share, shareBits }: LeafShare) {
-    if (listing.leaves.length > 1) {
-      const first = await this.#compareLeaves(partOf(listing, 0, 1), round)
-      return [...first, ...(await this.#compareLeaves(partOf(listing, 1), round))]
-    }
-    checkMessage(shareBits < 31, 'the response has no leaf')
-    const half = (bit: number) => ({
-      share: share + bit * 2 ** shareBits,
-      shareBits: shareBits + 1
-    })
-    const [a] = await this.#compareLeaves(listing, round, half(0))
-    const [b] = await this.#compareLeaves(listing, round, half(1))
-    assert(a !== undefined && b !== undefined, 'each half has its difference')
-    const [ours, theirs] = [a.ours.concat(b.ours), a.theirs.concat(b.theirs)]
-    const collectable = a.collectable.concat(b.collectable)
-    return [
-      { leaf: a.leaf, ours, theirs, collectable, isExplained: a.isExplained && b.isExplained }
-    ]
-  }
-
-  /** Returns the transfers that are due now. A write that may still be replicating is left to the last round. */
-  #plan(difference: LeafDifference, nowMs: number, round: Round, revisits: Revisits) {
-    const replica = this.#replica
-    const { table, connectedSinceMs } = this.#spec
-    const progress = this.#progressOfLeaf(difference.leaf)
-    const rules = { replica, salt: this.#salt, nowMs, connectedSinceMs }
-    const transfers = planTransfers(difference, rules)
-    if (transfers.length === 0 && difference.collectable.length === 0) {
-      progress.obstacle = 'rows differ although neither replica lacks a version'
-    }
-    for (const { youngMs, dots } of transfers) {
-      if (youngMs === 0) continue
-      revisits.young.add(difference.leaf)
-      revisits.youngMs = Math.max(revisits.youngMs, youngMs)
-      // A version above the report table may differ, because the proof does not cover it.
-      const isReported = (dot: Dot) => replica.facts.isReported(table, progress.partition, dot)
-      if (round === 'last' && dots.some(isReported)) {
-        mark('a recent difference prevents a proof')
-        progress.obstacle = 'rows that differ are still being written'
-      }
-    }
-    return transfers.filter(({ youngMs }) => youngMs === 0)
-  }
-
-  /**
-   * Fetches every version that this node lacks, however young. Ships only versions that the peer may have deleted, so
-   * that its peer check judges them before this node adopts its watermark.
-   */
-  #planCatchUp(difference: LeafDifference, nowMs: number): RowTransfer[] {
-    const replica = this.#replica
-    const progress = this.#progressOfLeaf(difference.leaf)
-    const { partition } = progress
-    const lowBound = this.#spec.lowBounds?.get(partition) ?? 0
-    const belowLowBound = difference.ours.flatMap(({ versions }) =>
-      versions.filter(({ acceptance }) => acceptance && acceptance.ballot < lowBound)
-    )
-    const mayBeDeleted = (dot: Dot) =>
-      this.#facts.mayHaveDeleted(partition, dot) || hasDot(belowLowBound, dot)
-    const isReported = (dot: Dot) => replica.facts.isReported(this.#spec.table, partition, dot)
-    const rules = { replica, salt: this.#salt, nowMs, connectedSinceMs: Infinity }
-    return planTransfers(difference, rules).flatMap((transfer) => {
-      const isSuspect = transfer.ship?.dots.some(mayBeDeleted)
-      // The reported writes are a fixed set, so the passes that confirm them come to an end.
-      if (isSuspect || transfer.fetch.some(isReported)) progress.hasOnlyNewWrites = false
-      if (isSuspect) return transfer
-      return transfer.fetch.length > 0 ? { ...transfer, ship: null } : []
-    })
+    return comparison.run(leaves)
   }
 
   // Step 4: the rows

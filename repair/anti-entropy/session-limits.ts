@@ -71,3 +71,11 @@ export function endWhenStill(session: WatchedSession, stillMs = 0): void {
     endWhenStill(session, limitMs === Infinity ? 0 : stillMs + checkMs)
   }, checkMs)
 }
+
+/**
+ * The time after which a pass starts no further partition, so that the finished ones get their proofs. Filling a new
+ * disk can take days, and each proven partition already serves reads.
+ */
+export const passMs = 30_000
+/** The most items in one request. The digests of the nodes take less than 64 KiB. */
+export const perRequest = { roots: 4096, nodes: 682, leaves: 256, rows: 1024, quarantined: 1000 }

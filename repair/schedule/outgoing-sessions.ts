@@ -1,7 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
-import type { InitiatorSession, SessionSpec } from '../anti-entropy/initiator.ts'
+import type { InitiatorSession } from '../anti-entropy/initiator.ts'
 import { gaveWay, mustGiveWay, type RepairHealth } from '../anti-entropy/session-limits.ts'
 import {
   noCounters,
@@ -10,6 +10,7 @@ import {
   type SessionOutcome,
   type SessionProgress
 } from '../anti-entropy/session-outcome.ts'
+import type { SessionSpec } from '../anti-entropy/session-spec.ts'
 import type { Ledger } from './ledger.ts'
 import { RunExplanation } from './run-explanation.ts'
 

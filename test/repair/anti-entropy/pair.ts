@@ -3,11 +3,7 @@ import { mebi, messageBytesMax } from '../../../core/limits.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
 import type { InitiatorMessage } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import type { SessionReplica } from '../../../repair/anti-entropy/anti-entropy-replica.ts'
-import {
-  type InitiatorOptions,
-  InitiatorSession,
-  type SessionSpec
-} from '../../../repair/anti-entropy/initiator.ts'
+import { type InitiatorOptions, InitiatorSession } from '../../../repair/anti-entropy/initiator.ts'
 import { PartitionLocks } from '../../../repair/anti-entropy/partition-locks.ts'
 import {
   Responder,
@@ -16,6 +12,7 @@ import {
 } from '../../../repair/anti-entropy/responder.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { InitiatorStream } from '../../../repair/anti-entropy/session-ports.ts'
+import type { SessionSpec } from '../../../repair/anti-entropy/session-spec.ts'
 import { MessageStream } from '../../../server/peers/message-stream.ts'
 import { sessionMethod } from '../../../server/peers/requests.ts'
 import { SeededRandom } from '../../simulator/world/seeded-random.ts'
