@@ -1,9 +1,9 @@
 import { isKnown } from '../../storage/versions/merge.ts'
 import {
   type ConflictMode,
-  deadForMs,
   hasDot,
   isDead,
+  keptUntilMs,
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'
@@ -139,7 +139,7 @@ function classifyDead(
   const supersedes =
     mode === 'lww' ? held.length > 0 : held.some(({ dot }) => covers(version.causalContext, dot))
   if (supersedes) return null
-  if (deadForMs(version, nowMs) >= graceMs) return 'gone'
+  if (nowMs >= keptUntilMs(version, graceMs)) return 'gone'
   return version.tombstone ? 'kept' : null
 }
 

@@ -1,6 +1,6 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { typeOf } from '../../storage/rows/stored-bucket.ts'
-import { deadSinceMs, isDead, type Version } from '../../storage/versions/version.ts'
+import { isDead, keptUntilMs, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { Watermarks } from './watermarks.ts'
 
@@ -27,7 +27,7 @@ export function collectionVerdict(
   nowMs: number
 ): CollectionVerdict {
   if (!isDead(version, nowMs)) return { kind: 'live' }
-  const untilMs = deadSinceMs(version) + graceMs
+  const untilMs = keptUntilMs(version, graceMs)
   if (nowMs < untilMs) return { kind: 'awaitsGrace', untilMs }
   if (!watermarks.collectable(partition, version, nowMs)) {
     const past = [...version.causalContext].map(([actor, counter]) => ({ actor, counter }))

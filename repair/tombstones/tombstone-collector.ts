@@ -5,7 +5,6 @@ import { documentDueMs, dueTimeOf } from '../../storage/rows/due-index.ts'
 import {
   type DueEntry,
   type DueKind,
-  dueKinds,
   dueRange,
   dueRowKey,
   type ObjectKey,
@@ -15,6 +14,7 @@ import type { Row } from '../../storage/rows/row-codec.ts'
 import { rowUncached } from '../../storage/rows/row-loader.ts'
 import type { NewRow } from '../../storage/rows/row-operations.ts'
 import type { Store } from '../../storage/rows/store.ts'
+import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import {
   isLive,
   type Version,
@@ -32,6 +32,8 @@ export interface TombstoneCollectorOptions extends CollectionRuleOptions {
   readonly writeFirstCheckpoint: (partition: number) => void
   /** The cluster's time, or 0 while it is unconfirmed. */
   readonly agreedMs: () => number
+  /** How long the receipts of a consistent key are kept after its last command. */
+  readonly receiptsKeptMs: number
   readonly partitions: number
   readonly isReplica: (partition: number) => boolean
   /** Called for each dead version, before its removal is staged. */
@@ -58,6 +60,8 @@ interface IndexQueue {
   readonly kind: DueKind
   /** An entry is due this long after its time. */
   readonly delayMs: number
+  /** Whether the queue handles the entry of this key. */
+  readonly takes: (key: ObjectKey) => boolean
   /**
    * Each entry before this time is in `backlog` or in a planned visit. Scans start here, so that they need not step over
    * the deletion markers that LevelDB keeps for the collected entries.
@@ -100,7 +104,8 @@ export class TombstoneCollector {
   readonly counters = { added: 0, visited: 0, expired: 0, collected: 0 }
   readonly #options: TombstoneCollectorOptions
   readonly #queues: Readonly<Record<DueKind, IndexQueue>>
-  /** A round handles the due expiries, then the due tombstones, and then the due receipts. */
+  /** The queues in the order in which a round handles them. */
+  readonly #order: readonly IndexQueue[]
   #round: Round | null = null
   /** The value of `expiredBeforeMs` when the round began. */
   #roundFromMs = 0
@@ -113,14 +118,20 @@ export class TombstoneCollector {
 
   constructor(options: TombstoneCollectorOptions) {
     this.#options = options
-    const queue = (kind: DueKind, delayMs: number): IndexQueue => {
-      return { kind, delayMs, frontierMs: 0, nextMs: 0, backlog: new DueBacklog() }
+    const queue = (kind: DueKind, delayMs: number, takes = (_: ObjectKey) => true): IndexQueue => {
+      return { kind, delayMs, takes, frontierMs: 0, nextMs: 0, backlog: new DueBacklog() }
     }
     this.#queues = {
       expiry: queue('expiry', 0),
       tombstone: queue('tombstone', options.graceMs),
       receipts: queue('receipts', 0)
     }
+    // The index has the tombstone of a consistent key under the end of its receipts. Its grace period has begun before
+    // that, so it gets an earlier visit. The usual queue still counts the tombstones that stay.
+    const earlyMs = Math.max(0, options.graceMs - options.receiptsKeptMs)
+    const early = queue('tombstone', earlyMs, (key) => typeOf(key) === 'consistent')
+    const { expiry, tombstone, receipts } = this.#queues
+    this.#order = [expiry, ...(earlyMs < options.graceMs ? [early] : []), tombstone, receipts]
     options.store.dueIndex.onAdded = (entry) => this.#noteAdded(entry)
   }
 
@@ -176,14 +187,14 @@ export class TombstoneCollector {
       }
       const { queue, visits } = this.#round
       const [visit] = visits
-      const nextKind = dueKinds[dueKinds.indexOf(queue.kind) + 1]
+      const next = this.#order[this.#order.indexOf(queue) + 1]
       if (visit !== undefined) {
-        left -= await this.#visitSlice(visit, Math.min(left, entriesAtOnceMax))
+        left -= await this.#visitSlice(queue, visit, Math.min(left, entriesAtOnceMax))
         if (visit.from !== null) continue
         if (visit.partitions === null) await this.#findNext(queue)
         visits.shift()
-      } else if (nextKind !== undefined) {
-        this.#round = this.#plan(this.#queues[nextKind])
+      } else if (next !== undefined) {
+        this.#round = this.#plan(next)
       } else {
         this.#round = null
         return true
@@ -194,10 +205,12 @@ export class TombstoneCollector {
 
   /** Makes sure that a new index entry is visited, even if it lies behind the frontier. */
   #noteAdded(entry: DueEntry): void {
-    const queue = this.#queues[entry.kind]
     if (!this.#isChangingRow) this.counters.added++
-    if (entry.timeMs < queue.frontierMs) this.#waitOf(entry).hasUnjudged = true
-    else queue.nextMs = Math.min(queue.nextMs, entry.timeMs)
+    for (const queue of this.#order) {
+      if (queue.kind !== entry.kind || !queue.takes(entry.key)) continue
+      if (entry.timeMs < queue.frontierMs) this.#waitOf(queue, entry).hasUnjudged = true
+      else queue.nextMs = Math.min(queue.nextMs, entry.timeMs)
+    }
   }
 
   /** Plans visits to the spans whose wait is over, and to the entries that have become due. It moves the frontier past those. */
@@ -246,11 +259,11 @@ export class TombstoneCollector {
       from = next
     }
     const isEmpty = queue.backlog.isEmpty && queue.nextMs === Infinity
-    if (isEmpty && queue.kind === 'tombstone') store.dueIndex.noteNoTombstones()
+    if (isEmpty && queue === this.#queues.tombstone) store.dueIndex.noteNoTombstones()
   }
 
   /** Visits the next entries of a range. Resolves with their number, and with at least 1, so that every slice counts as work. */
-  async #visitSlice(visit: IndexVisit, limit: number): Promise<number> {
+  async #visitSlice(queue: IndexQueue, visit: IndexVisit, limit: number): Promise<number> {
     const { store, endDocument, evictReceipts } = this.#options
     const { from, to } = visit
     // The previous slice was the last, and has failed after its scan.
@@ -259,9 +272,10 @@ export class TombstoneCollector {
     visit.from = next
     const entries = rows
       .map(({ key }) => parseDueRowKey(key))
+      .filter((entry) => queue.takes(entry.key))
       .filter((entry) => visit.partitions?.has(this.#partitionOf(entry)) ?? true)
     visit.firstMs = entries[0]?.timeMs ?? visit.firstMs
-    const outcomes = await Promise.allSettled(entries.map((entry) => this.#visit(entry)))
+    const outcomes = await Promise.allSettled(entries.map((entry) => this.#visit(queue, entry)))
     while (this.#documents.length > 0) {
       const keys = this.#documents.splice(0, documentsAtOnceMax)
       await Promise.allSettled(keys.map((key) => endDocument(key)))
@@ -273,39 +287,39 @@ export class TombstoneCollector {
   }
 
   /** Collects what is due in the entry's row, or deletes the entry if it is stale. After a failure, the entry waits in the backlog. */
-  async #visit(entry: DueEntry): Promise<void> {
+  async #visit(queue: IndexQueue, entry: DueEntry): Promise<void> {
     const { store } = this.#options
     try {
-      if (this.#dueAt(entry) === null) return this.#postpone(entry)
-      if (await store.withRows(entry.key, rowUncached, () => this.#collectRow(entry))) return
+      if (this.#dueAt(queue, entry) === null) return this.#postpone(queue, entry)
+      if (await store.withRows(entry.key, rowUncached, () => this.#collectRow(queue, entry))) return
       const systemRows = () => [{ key: dueRowKey(entry), bytes: 0 }]
       await store.withRows(entry.key, { row: true, systemRows }, () => this.#dropIfStale(entry))
     } catch (thrown) {
-      this.#postpone(entry)
+      this.#postpone(queue, entry)
       throw thrown
     }
   }
 
   /** The time of the entry's partition, or null if the entry is not due by that clock. */
-  #dueAt(entry: DueEntry): number | null {
+  #dueAt(queue: IndexQueue, entry: DueEntry): number | null {
     const nowMs = this.#nowMsOf(this.#partitionOf(entry))
-    const dueMs = entry.timeMs + this.#queues[entry.kind].delayMs
+    const dueMs = entry.timeMs + queue.delayMs
     return nowMs !== null && nowMs >= dueMs ? nowMs : null
   }
 
   /** Leaves an entry in the backlog without judging its row. */
-  #postpone(entry: DueEntry): void {
-    const wait = this.#waitOf(entry)
+  #postpone(queue: IndexQueue, entry: DueEntry): void {
+    const wait = this.#waitOf(queue, entry)
     wait.hasUnjudged = true
     wait.count++
   }
 
   /** Reduces the entry's row, which must be loaded. Returns false if the entry does not belong to that row. */
-  #collectRow(entry: DueEntry): boolean {
+  #collectRow(queue: IndexQueue, entry: DueEntry): boolean {
     const { store, watermarks } = this.#options
-    const nowMs = this.#dueAt(entry)
+    const nowMs = this.#dueAt(queue, entry)
     if (nowMs === null) {
-      this.#postpone(entry)
+      this.#postpone(queue, entry)
       return true
     }
     assert(this.#options.isReplica(this.#partitionOf(entry)), 'only a replica collects tombstones')
@@ -323,7 +337,7 @@ export class TombstoneCollector {
         return { next: this.#reduce(entry, current, nowMs, wait), result: true }
       })
       wait.count = 1
-      if (belongsTo(entry, row)) this.#waitOf(entry).include(wait)
+      if (belongsTo(entry, row)) this.#waitOf(queue, entry).include(wait)
       return result
     } finally {
       this.#isChangingRow = false
@@ -390,8 +404,8 @@ export class TombstoneCollector {
     if (dueMs <= nowMs) this.#documents.push(key)
   }
 
-  #waitOf(entry: DueEntry): CollectionWait {
-    return this.#queues[entry.kind].backlog.waitOf(entry.timeMs, this.#partitionOf(entry))
+  #waitOf(queue: IndexQueue, entry: DueEntry): CollectionWait {
+    return queue.backlog.waitOf(entry.timeMs, this.#partitionOf(entry))
   }
 
   /** The cluster's time. Null if nothing may be collected, because the time is unconfirmed or this node is no replica. */

@@ -8,7 +8,7 @@ import { batches } from '../../core/lists.ts'
 import { getOrCreate } from '../../core/maps.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/tombstones_pb.ts'
-import { deadForMs, type Version } from '../../storage/versions/version.ts'
+import { keptUntilMs, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type {
   AbsenceRule,
@@ -207,7 +207,7 @@ export class WatermarkFacts {
 
   /** Whether either side may have collected the version: it is dead, and the join of both watermarks covers it. */
   collectable(partition: number, version: Version, rule: AbsenceRule): boolean {
-    if (deadForMs(version, rule.nowMs) < rule.graceMs) return false
+    if (rule.nowMs < keptUntilMs(version, rule.graceMs)) return false
     const theirs = rule.watermark ? this.#watermarks.vectorNamed(rule.watermark) : null
     return coversVersion(joinWatermarks(this.#vectorOf(partition), theirs ?? noWatermark), version)
   }

@@ -1,7 +1,7 @@
 import { ByteWriter, noBytes } from '../../core/bytes.ts'
 import { expiryOf, isState, sharedExpiries } from '../versions/lifetime.ts'
 import { mayShowValue } from '../versions/receipt-codec.ts'
-import { deadSinceMs, latestTimeOf, type Versions } from '../versions/version.ts'
+import { keptUntilMs, latestTimeOf, type Versions } from '../versions/version.ts'
 import {
   type DueEntry,
   type DueKind,
@@ -40,7 +40,7 @@ export function dueTimeOf(kind: DueKind, row: Row | null): number | null {
   let earliestMs = documentDueMs(kind, versions)
   for (const version of versions) {
     if (isState(version) || version.tombstone !== (kind === 'tombstone')) continue
-    if (version.tombstone) earliestMs = Math.min(earliestMs, deadSinceMs(version))
+    if (version.tombstone) earliestMs = Math.min(earliestMs, keptUntilMs(version, 0))
     else if (version.expiresAtMs > 0) earliestMs = Math.min(earliestMs, version.expiresAtMs)
   }
   return earliestMs === Infinity ? null : Math.min(earliestMs, timeMsMax)

@@ -159,18 +159,21 @@ export function liveVersions(versions: Versions, nowMs: number): Versions {
 /**
  * Returns the time at which the version was deleted or expires, which is infinite if neither applies. A timestamp in the
  * future delays the result. Otherwise the version could be collected here and still beat the next write on the replicas
- * that hold it. So do its receipts, or a repeated command would find no trace of its first attempt.
+ * that hold it.
  */
-export function deadSinceMs(version: Version): number {
-  const { tombstone, timeMs, expiresAtMs, lifetime, acceptance } = version
+function deadSinceMs(version: Version): number {
+  const { tombstone, timeMs, expiresAtMs, lifetime } = version
   if (lifetime !== undefined || hasIntent(version) || (!tombstone && expiresAtMs === 0))
     return Infinity
-  return Math.max(Math.floor(timeMs), expiresAtMs, acceptance?.receipts?.keepUntilMs ?? 0)
+  return Math.max(Math.floor(timeMs), expiresAtMs)
 }
 
-/** Returns the time since `deadSinceMs`, which is negative before it. */
-export function deadForMs(version: Version, nowMs: number): number {
-  return nowMs - deadSinceMs(version)
+/**
+ * Returns the time before which a version is never collected: its grace period and the window of its receipts must both be over.
+ * Without the receipts, a repeated command would find no trace of its first attempt.
+ */
+export function keptUntilMs(version: Version, graceMs: number): number {
+  return Math.max(deadSinceMs(version) + graceMs, version.acceptance?.receipts?.keepUntilMs ?? 0)
 }
 
 /**

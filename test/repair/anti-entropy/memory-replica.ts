@@ -30,9 +30,9 @@ import { type BucketType, modeOf, storedBucket } from '../../../storage/rows/sto
 import { merge } from '../../../storage/versions/merge.ts'
 import { decodeForeignObject, encodeObject } from '../../../storage/versions/object-codec.ts'
 import {
-  deadForMs,
   hashContent,
   hashObject,
+  keptUntilMs,
   type Version,
   type Versions
 } from '../../../storage/versions/version.ts'
@@ -284,7 +284,7 @@ export class MemoryReplica implements SessionReplica, SessionFacts {
 
   collectable(_: number, version: Version, rule: AbsenceRule): boolean {
     const isKnown = this.watermark !== null || rule.watermark !== null
-    return isKnown && deadForMs(version, rule.nowMs) >= rule.graceMs && this.covered(version)
+    return isKnown && rule.nowMs >= keptUntilMs(version, rule.graceMs) && this.covered(version)
   }
 
   isReported(_: FactName, __: number, dot: Dot): boolean {

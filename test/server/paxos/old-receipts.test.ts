@@ -22,8 +22,8 @@ const histories = {
   transaction: [`SET transaction ${secret}`, 'GET transaction; SET transaction new']
 }
 
-async function startCluster(): Promise<SimCluster> {
-  const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8 })
+async function startCluster(settings: string[] = []): Promise<SimCluster> {
+  const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
   assert.equal(await cluster.start(), true)
   await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', { type: 'consistent' }))
   return cluster
@@ -99,4 +99,17 @@ test('a write that returns no data is not followed by another round', async () =
   const before = rounds()
   await cluster.time.advance(afterWindowMs)
   assert.deepEqual(rounds(), before)
+})
+
+test('the grace period of a tombstone and the window of its receipts overlap', async () => {
+  for (const graceMs of [receiptWindowMs / 2, 2 * receiptWindowMs]) {
+    const settings = [`tombstones.graceMs=${graceMs}`, 'repair.intervalMs=2000']
+    const cluster = await startCluster(settings)
+    for (const text of ['SET deleted 1', 'DEL deleted']) await redis(cluster, text)
+    const held = () => cluster.nodes.map((node) => keysWith('', node).length)
+    await cluster.time.advance(Math.max(graceMs, receiptWindowMs) - 2000)
+    assert.deepEqual(held(), [1, 1, 1])
+    await cluster.time.advance(15_000)
+    assert.deepEqual(held(), [0, 0, 0])
+  }
 })
