@@ -1,4 +1,5 @@
 import { parseArgs } from 'node:util'
+import { failedSeeds } from './failed-seeds.ts'
 import type { LifeReport } from './life.ts'
 import { drawParameters, type LifeParameters } from './life-parameters.ts'
 import { runCommand, UsageError, wholeNumber } from './runner/command.ts'
@@ -14,6 +15,7 @@ const usage = `Simulates a cluster many times, and reports invariant violations.
 
   npm run sim -- [--seeds 1000 | --minutes N] [--from 1] [--workers N] [--override JSON] [--situation NAME] [--no-shrink] [--json]
   npm run sim -- --seed N [--override JSON]      replays one run and prints its report
+  npm run sim -- --failed                        replays the seeds that have ever failed
 
 --minutes simulates for that long. Without --from, it derives fresh seeds from the clock.
 
@@ -38,6 +40,7 @@ async function main(): Promise<number> {
       seeds: { type: 'string' },
       from: { type: 'string' },
       seed: { type: 'string' },
+      failed: { type: 'boolean', default: false },
       override: { type: 'string', default: '{}' },
       situation: { type: 'string' },
       workers: { type: 'string' },
@@ -67,16 +70,30 @@ async function main(): Promise<number> {
       return await replay(pool, task, values.json)
     }
     const { seeds = String(seedsDefault), minutes, shrink, json } = values
+    const known = [...failedSeeds].flatMap(([own, some]) => some.map((seed) => taskOf(seed, own)))
     const limit =
       minutes === undefined
-        ? { lives: wholeNumber('seeds', seeds) }
+        ? { lives: values.failed ? known.length : wholeNumber('seeds', seeds) }
         : { ms: wholeNumber('minutes', minutes) * 60_000 }
     const from = wholeNumber('from', values.from ?? String(minutes === undefined ? 1 : Date.now()))
-    const failures = await lives(pool, { from, limit, override, situation, shrink, json })
+    const taskAt = (index: number) =>
+      values.failed ? known[index] : taskOf(from + index, situation, override)
+    process.stderr.write(
+      `${values.failed ? 'the failed seeds' : `seeds from ${from}`} on ${pool.workers} threads\n`
+    )
+    const failures = await lives(pool, { from, limit, taskAt, shrink, json })
     return failures.length === 0 ? 0 : 1
   } finally {
     await pool.close()
   }
+}
+
+function taskOf(
+  seed: number,
+  situation: Situation,
+  override: Partial<LifeParameters> = {}
+): LifeTask {
+  return { seed, override: { ...situation(drawParameters(seed)), ...override } }
 }
 
 async function replay(pool: LifePool, task: LifeTask, json: boolean): Promise<number> {
@@ -88,20 +105,21 @@ async function replay(pool: LifePool, task: LifeTask, json: boolean): Promise<nu
 interface LivesOptions {
   readonly from: number
   readonly limit: RunLimit
-  readonly override: Partial<LifeParameters>
-  readonly situation: Situation
+  /** Returns undefined after the last task. */
+  readonly taskAt: (index: number) => LifeTask | undefined
   readonly shrink: boolean
   readonly json: boolean
 }
 
 async function lives(pool: LifePool, options: LivesOptions): Promise<Failure[]> {
-  const { from, limit, override, situation, json } = options
+  const { from, limit, taskAt, json } = options
   const progress = new RunnerProgress(limit, process.stderr)
-  process.stderr.write(`seeds from ${from} on ${pool.workers} threads\n`)
   const failed: { readonly task: LifeTask; readonly report: LifeReport }[] = []
   const tasks = function* (): Generator<LifeTask> {
-    for (let seed = from; !progress.isOver(seed - from); seed++) {
-      yield { seed, override: { ...situation(drawParameters(seed)), ...override } }
+    for (let index = 0; !progress.isOver(index); index++) {
+      const task = taskAt(index)
+      if (task === undefined) return
+      yield task
     }
   }
   const left = tasks()

@@ -20,7 +20,7 @@ export interface BucketDropsOptions {
   readonly faults: FaultInjector
   /** Mean drops per virtual minute. */
   readonly perMinute: number
-  /** Whether the faults may have destroyed more than one copy of three. */
+  /** Whether the faults may have destroyed all acknowledged copies of a write. That excuses a missing write, and nothing else. */
   readonly hasLostMajority: () => boolean
   readonly violation: (invariant: string, detail: string) => void
 }
@@ -62,9 +62,9 @@ export class BucketDrops {
 
   /** Checks the healed cluster. */
   async check(): Promise<void> {
-    const { cluster, faults, perMinute, hasLostMajority } = this.#options
+    const { cluster, faults, perMinute } = this.#options
     const node = cluster.present[0]?.node
-    if (perMinute === 0 || !node || hasLostMajority()) return
+    if (perMinute === 0 || !node) return
     const reads = this.#tenants.flatMap((tenant) =>
       tenant.writes.map((write) => this.#get(node, tenant, write, 'all'))
     )
@@ -81,7 +81,7 @@ export class BucketDrops {
   }
 
   #report(detail: string): void {
-    if (!this.#options.hasLostMajority()) this.#options.violation('drops', detail)
+    this.#options.violation('drops', detail)
   }
 
   #later(): void {
@@ -202,7 +202,7 @@ export class BucketDrops {
   }
 
   #missed({ id }: Node, tenant: TenantHistory, write: TenantWrite, readMs: number): void {
-    if (!tenant.mustBeThere(write, readMs)) return
+    if (!tenant.mustBeThere(write, readMs) || this.#options.hasLostMajority()) return
     this.#report(`${id} has lost ${write.key} of ${tenant.bucket}, which no drop has followed`)
   }
 }

@@ -42,6 +42,7 @@ export class ClientRequests {
   readonly writes: WriteCheck
   /** While it is `faultless`, a node that reports ready must not fail a request. */
   phase: 'faultless' | 'faults' | 'stopped'
+  faultsEndMs = Number.POSITIVE_INFINITY
   readonly #options: WorkloadOptions
   readonly #random: SeededRandom
   readonly #expiry: SeededRandom
@@ -250,11 +251,12 @@ export class ClientRequests {
     }
   }
 
-  /** A put may become a blind write only if its context is shortened, and a fault can have put the heads out of reach. */
+  /** A put may become a blind write only if its context is shortened, and it began before the faults ended. */
   #madeBlind(node: Node, history: KeyHistory, record: WriteRecord, token?: string): void {
     const key = node.data.checkKey(bucket, history.name)
     const isShortened = token !== undefined && decodeContext(node.keys, key, token).headsOnly
-    if (isShortened && this.phase !== 'faultless') history.makeBlind(record)
+    const hasMetFaults = this.phase !== 'faultless' && record.invokedMs <= this.faultsEndMs
+    if (isShortened && hasMetFaults) history.makeBlind(record)
     else this.#options.violation('context', `put ${record.id} lost its context`, history)
   }
 

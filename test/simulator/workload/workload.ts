@@ -65,6 +65,7 @@ export class Workload {
   /** Stops the clients, and checks that enough of their operations have succeeded. */
   stop(): void {
     this.requests.phase = 'stopped'
+    this.requests.faultsEndMs = this.#options.cluster.time.nowMs
     const { operations, failed } = this.requests.report
     if (operations > 0 && operations - failed >= successShareMin * operations) return
     this.#options.violation('progress', `${failed} of ${operations} operations failed`)
