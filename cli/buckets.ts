@@ -1,9 +1,9 @@
 import { InvalidArgumentError, Option } from 'commander'
 import type { BucketProperties, NamedBucket } from '../client/index.ts'
-import { showSize } from '../core/wording.ts'
+import { amount, showSize } from '../core/wording.ts'
 import { parseByteSize } from '../server/config/byte-size.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
-import { printable, showCount, showDuration, table } from './common/format.ts'
+import { printable, table } from './common/format.ts'
 import { quorumOption, timeToLive } from './common/options.ts'
 import { requireConfirmation } from './common/require-confirmation.ts'
 
@@ -103,10 +103,8 @@ function quota(text: string): number {
 }
 
 function rowOf({ bucket, type, ttl, r, w, maxKeys, maxBytes }: NamedBucket): string[] {
-  const quotas = [maxKeys && showCount(maxKeys, 'key'), maxBytes && showSize(maxBytes)].filter(
-    Boolean
-  )
-  const expiry = ttl === null ? 'never' : `after ${showDuration(ttl)}`
+  const quotas = [maxKeys && amount(maxKeys, 'key'), maxBytes && showSize(maxBytes)].filter(Boolean)
+  const expiry = ttl === null ? 'never' : `after ${amount(ttl, 'second')}`
   return [
     printable(bucket),
     type,

@@ -1,6 +1,5 @@
-import { showSize } from '../core/wording.ts'
+import { roughDuration, showSize } from '../core/wording.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
-import { showDuration } from './common/format.ts'
 import {
   askDataHolders,
   exitIfDegraded,
@@ -17,7 +16,7 @@ export function registerHints(program: CliCommand): void {
     const replies = await askDataHolders(invocation, (member) => member.hints())
     const rows = replies.flatMap(({ member, answer }) =>
       (answer ?? []).map(({ target, count, bytes, oldestSeconds }) => {
-        const age = oldestSeconds === null ? '-' : showDuration(oldestSeconds)
+        const age = oldestSeconds === null ? '-' : roughDuration(oldestSeconds)
         return [member.id, target, String(count), showSize(bytes), age]
       })
     )

@@ -1,9 +1,9 @@
 import type { KeyStatus } from '../client/index.ts'
 import { sortedByKey } from '../core/order.ts'
-import { showVector, showWrites } from '../core/wording.ts'
+import { amount, showVector, showWrites } from '../core/wording.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
-import { printable, showCount, table } from './common/format.ts'
+import { printable, table } from './common/format.ts'
 import type { Paint } from './common/terminal.ts'
 
 type Replica = KeyStatus['replicas'][number]
@@ -58,7 +58,7 @@ function showIntents(replicas: readonly Replica[]): string {
     const intent = versions?.[0]?.intent
     if (intent === undefined) return []
     const { anchor, otherKeys, committed, op, bytes, since } = intent
-    const what = op === 'put' ? `put ${showCount(bytes, 'byte')}` : op
+    const what = op === 'put' ? `put ${amount(bytes, 'byte')}` : op
     const decision = committed
       ? 'It has committed'
       : `Its anchor ${JSON.stringify(anchor)} decides whether it commits`
@@ -75,7 +75,7 @@ function showIntents(replicas: readonly Replica[]): string {
 function cell({ versions }: Replica, etag: string): string {
   const version = versions?.find((candidate) => candidate.etag === etag)
   if (version === undefined) return '-'
-  const content = version.tombstone ? 'deleted' : showCount(version.bytes, 'byte')
+  const content = version.tombstone ? 'deleted' : amount(version.bytes, 'byte')
   const expiry = version.expires ? `, expires ${version.expires}` : ''
   const ballot = version.ballot === undefined ? '' : `, ballot ${version.ballot}`
   return printable(`${content}, ${version.lastModified}${expiry}${ballot}`)

@@ -1,9 +1,10 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
+import { amount } from '../core/wording.ts'
 import type { SalvageReport, SalvageResult } from '../storage/leveldb/salvage/salvage-database.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
 import { failedExit } from './common/exit.ts'
-import { joinLines, printable, showCount } from './common/format.ts'
+import { joinLines, printable } from './common/format.ts'
 
 export function registerSalvage(program: CliCommand): void {
   addCommand(program, 'salvage', {
@@ -47,7 +48,7 @@ function describeResult(result: SalvageResult): string[] {
       return ['Finished an interrupted salvage.', nextSteps]
     case 'salvaged':
       return [
-        `Rescued ${showCount(result.counts.keys, 'key')}, including deleted ones.`,
+        `Rescued ${amount(result.counts.keys, 'key')}, including deleted ones.`,
         ...describeLoss(result),
         `The damaged database is in ${result.original}. Delete it when you no longer need it.`,
         nextSteps
@@ -63,7 +64,7 @@ function describeLoss({ damage, counts, damagedTables, skippedTables }: SalvageR
     lines.push(`Lost: the rows in the damaged blocks of the tables ${damagedTables.join(', ')}.`)
   if (counts.outdatedKeys > 0)
     lines.push(
-      `Left out ${showCount(counts.outdatedKeys, 'key')}, of which only an outdated copy was readable.`
+      `Left out ${amount(counts.outdatedKeys, 'key')}, of which only an outdated copy was readable.`
     )
   lines.push(
     'A key whose last write was in a damaged or missing file is absent now, or has an older value, even if it was deleted. Those keys cannot be listed.'

@@ -5,7 +5,8 @@ import { sleep } from './sleep.ts'
 export const retryForMsDefault = 120_000
 /** How long they retry other errors that had no effect. This is long enough for a failover, but does not block the caller for a whole outage. */
 export const outageMsMax = 10_000
-const retryForMs = 30_000
+/** How long a call that is safe to repeat is retried. This is long enough for the restart of a node. */
+export const retryForMs = 30_000
 const firstPauseMs = 50
 const longestPauseMs = 1000
 

@@ -20,10 +20,14 @@ export function namesThat(ids: readonly string[], one: string, several: string):
 export const adviceIfDown =
   'restart it if it has stopped or hangs, or repair the network if it is cut off'
 
+/** Formats a count as in "2,000". */
+export function showCount(number: number): string {
+  return String(Math.round(number)).replace(/\B(?=(\d{3})+$)/g, ',')
+}
+
 /** Formats "1 key" or "2,000 keys". */
 export function amount(number: number, word: string): string {
-  const digits = String(Math.round(number)).replace(/\B(?=(\d{3})+$)/g, ',')
-  return `${digits} ${word}${number === 1 ? '' : 's'}`
+  return `${showCount(number)} ${word}${number === 1 ? '' : 's'}`
 }
 
 /** Formats an amount, followed by the singular or the plural verb. */
@@ -40,6 +44,7 @@ export function inWords(number: number): string {
 
 /** Formats a duration with one unit. */
 export function roughDuration(seconds: number): string {
+  if (seconds > 0 && seconds < 1) return `${seconds.toFixed(1)} s`
   if (seconds < 120) return `${Math.round(seconds)} s`
   if (seconds < 7200) return `${Math.round(seconds / 60)} min`
   return seconds < 172_800

@@ -11,11 +11,11 @@ import type { BackupAccess, BackupListing, BackupRequests } from '../../client/i
 import { messageOf } from '../../core/errors.ts'
 import { idsOf } from '../../core/lists.ts'
 import { isUnexpandedPath, unexpandedPathAdvice } from '../../core/typed-text.ts'
-import { names } from '../../core/wording.ts'
+import { amount, names } from '../../core/wording.ts'
 import { readSmallFile } from '../../server/config/small-file.ts'
 import type { Invocation } from '../common/command.ts'
 import { failedExit, usageExit } from '../common/exit.ts'
-import { printable, showCount } from '../common/format.ts'
+import { printable } from '../common/format.ts'
 import { clientForJob } from '../common/poll-job.ts'
 import { requireConfirmation } from '../common/require-confirmation.ts'
 import { notify } from '../common/terminal.ts'
@@ -132,7 +132,7 @@ export async function runBackupCancel(call: Invocation): Promise<void> {
   const running = (await client.backupJobs()).filter(({ state }) => state === 'running')
   for (const { id } of running) await client.cancelBackupJob(id)
   const cancelled = idsOf(running)
-  await print({ cancelled }, () => `cancelled ${showCount(cancelled.length, 'job')}\n`)
+  await print({ cancelled }, () => `cancelled ${amount(cancelled.length, 'job')}\n`)
   if (cancelled.length > 0) return
   notify(
     terminal,

@@ -1,14 +1,6 @@
 import type { BackupJob, BackupListing } from '../../client/index.ts'
-import { showSize } from '../../core/wording.ts'
-import {
-  joinLines,
-  printable,
-  secondsSince,
-  showCount,
-  showDuration,
-  table,
-  timeLeft
-} from '../common/format.ts'
+import { amount, roughDuration, showSize } from '../../core/wording.ts'
+import { joinLines, printable, secondsSince, table, timeLeft } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 
 export function showBackupProgress(job: BackupJob): string {
@@ -19,8 +11,8 @@ export function showBackupProgress(job: BackupJob): string {
     `${phase} ${String(Math.floor(progress * 100)).padStart(3)} %`,
     ...timeLeft(etaSeconds),
     ...(reason === null ? [] : [reason]),
-    ...(job.action === 'create' ? [`${showCount(job.rowsSent, 'row')} sent`] : []),
-    phase === 'restoring' ? `${job.restored} of ${showCount(job.keys, 'key')}` : showSize(job.bytes)
+    ...(job.action === 'create' ? [`${amount(job.rowsSent, 'row')} sent`] : []),
+    phase === 'restoring' ? `${job.restored} of ${amount(job.keys, 'key')}` : showSize(job.bytes)
   ]
   return printable(parts.join('  '))
 }
@@ -39,18 +31,18 @@ function summaryOf(job: BackupJob, isDryRun: boolean): readonly [string, string]
   const { backup, target, rows, keys } = job
   const size = showSize(job.bytes)
   if (job.action === 'create') {
-    const figures = `${showCount(rows, 'row')}, ${job.rowsSent} of them sent, ${size} written`
+    const figures = `${amount(rows, 'row')}, ${job.rowsSent} of them sent, ${size} written`
     return [`backup ${backup} is complete in ${target}`, figures]
   }
   if (job.action === 'verify') {
     return [
       `no damage found in ${target}`,
-      `${showCount(keys, 'key')} in backup ${backup}, ${size} read`
+      `${amount(keys, 'key')} in backup ${backup}, ${size} read`
     ]
   }
   const verb = isDryRun ? 'dry run: would restore' : 'restored'
   const figures = `${keys} matched, ${job.skipped} skipped`
-  return [`${verb} ${showCount(job.restored, 'key')} from backup ${backup}`, figures]
+  return [`${verb} ${amount(job.restored, 'key')} from backup ${backup}`, figures]
 }
 
 export function showListing({ target, backups, problems }: BackupListing, paint: Paint): string {
@@ -58,13 +50,13 @@ export function showListing({ target, backups, problems }: BackupListing, paint:
     return problems.length > 0 ? '' : `${printable(target)} holds no backup\n`
   }
   const showState = ({ badPacks, missingNodes }: BackupListing['backups'][number]) => {
-    if (badPacks.length > 0) return paint('bad', showCount(badPacks.length, 'bad pack'))
+    if (badPacks.length > 0) return paint('bad', amount(badPacks.length, 'bad pack'))
     if (missingNodes.length === 0) return 'complete'
     return paint('bad', printable(`incomplete, without ${missingNodes.join(' ')}`))
   }
   const rows = backups.map((backup) => [
     printable(backup.id),
-    showDuration(secondsSince(backup.startedAt)),
+    roughDuration(secondsSince(backup.startedAt)),
     printable(`${backup.cluster} ${backup.clusterId.slice(0, 8)}`),
     String(backup.rows),
     showSize(backup.bytes),

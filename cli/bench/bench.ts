@@ -2,9 +2,10 @@ import { Option } from 'commander'
 import { tokenFromEnvironment } from '../../client/index.ts'
 import { tlsFromEnvironment } from '../../client/tls.ts'
 import { valueBytesCeiling } from '../../core/limits.ts'
+import { amount } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { failedExit } from '../common/exit.ts'
-import { showCount, table } from '../common/format.ts'
+import { table } from '../common/format.ts'
 import { listOf, secondsFrom, wholeNumber } from '../common/options.ts'
 import { type KeyDistribution, keyCountMax, keyDistributions } from './keys.ts'
 import type { LoadOperation, LoadTarget } from './load-connection.ts'
@@ -88,10 +89,9 @@ async function bench(invocation: Invocation<BenchOptions>): Promise<void> {
   const clients = client.nodes.map((url) => connection.clientFor({ nodes: [url] }))
   const buckets = new Set(options.workloads.map((name) => workloads[name].data))
   for (const { bucket, type, operation } of buckets) {
-    progress(`writing ${showCount(keys, 'key')} to bucket ${bucket}`)
+    progress(`writing ${amount(keys, 'key')} to bucket ${bucket}`)
     await prepareBucket(clients, bucket, type)
-    const onProgress = (written: number) =>
-      progress(`wrote ${written} of ${showCount(keys, 'key')}`)
+    const onProgress = (written: number) => progress(`wrote ${written} of ${amount(keys, 'key')}`)
     await fillBucket({ ...targetFor(bucket), keys, operation, onProgress })
   }
 

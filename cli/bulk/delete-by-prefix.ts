@@ -1,6 +1,7 @@
 import type { DeletedKeys, Quorum } from '../../client/index.ts'
+import { amount } from '../../core/wording.ts'
 import type { Invocation } from '../common/command.ts'
-import { printable, showCount } from '../common/format.ts'
+import { printable } from '../common/format.ts'
 import { requireConfirmation } from '../common/require-confirmation.ts'
 import { clearLine, notify } from '../common/terminal.ts'
 import { printKeys } from './ls.ts'
@@ -36,7 +37,7 @@ export async function deleteByPrefix(
 
   let shownMs = performance.now()
   const onProgress = ({ deleted }: DeletedKeys) => {
-    const text = `${showCount(deleted, 'key')} deleted`
+    const text = `${amount(deleted, 'key')} deleted`
     if (terminal.stderrIsInteractive) return terminal.err(`${clearLine}${text}`)
     if (json || performance.now() - shownMs < progressLineMs) return
     shownMs = performance.now()
@@ -52,6 +53,6 @@ export async function deleteByPrefix(
   const rest = spared === 0 ? '' : `, and spared ${spared} that changed meanwhile`
   await print(
     { bucket, prefix, deleted, spared },
-    () => `deleted ${showCount(deleted, 'key')} ${which}${rest}\n`
+    () => `deleted ${amount(deleted, 'key')} ${which}${rest}\n`
   )
 }

@@ -1,8 +1,9 @@
 import { setImmediate as nextTick } from 'node:timers/promises'
 import type { AnnealClient, ListedItem, ListOptions } from '../../client/index.ts'
+import { amount } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
-import { printable, showCount } from '../common/format.ts'
+import { printable } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import { clearLine, notify } from '../common/terminal.ts'
 import { formatLine } from './line-format.ts'
@@ -55,7 +56,7 @@ async function exportBucket(
       keys += entries.length
       await terminal.out(lines)
       if (terminal.isOutClosed()) break
-      if (showsProgress) terminal.err(`${clearLine}${showCount(keys, 'key')} exported`)
+      if (showsProgress) terminal.err(`${clearLine}${amount(keys, 'key')} exported`)
     }
   } catch (thrown) {
     const { exitCode, message } = exitFor(thrown)
@@ -69,7 +70,7 @@ async function exportBucket(
     )
   if (!terminal.isOutClosed()) await terminal.out(formatLine({ bucket, type }, last, false))
   if (terminal.isOutClosed()) throw failedExit('the export is incomplete: its output was closed')
-  notify(terminal, `exported ${showCount(keys, 'key')} of ${bucket}`)
+  notify(terminal, `exported ${amount(keys, 'key')} of ${bucket}`)
 }
 
 /** Whether a bucket has neither keys nor properties. A bucket need not be created, so this is the only sign of a misspelt name. */

@@ -2,6 +2,7 @@ import type { AnnealClient, BatchResult } from '../../client/index.ts'
 import { latin1Of } from '../../core/bytes.ts'
 import { keyText } from '../../core/key-text.ts'
 import { increaseCount } from '../../core/maps.ts'
+import { amount } from '../../core/wording.ts'
 import {
   bucketOf,
   databaseBuckets,
@@ -10,7 +11,7 @@ import {
 import { storedKeyOf } from '../../server/redis/databases.ts'
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
-import { printable, showCount } from '../common/format.ts'
+import { printable } from '../common/format.ts'
 import { notify, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { type ImportLimits, limitsOf } from './limits-of.ts'
@@ -209,9 +210,7 @@ class RedisImportReport {
     const listed = (verb: string, reasons: ReadonlyMap<string, number>) =>
       [...reasons].map(([reason, keys]) => `${verb} ${keys} (${printable(reason)})`)
     const parts = [
-      dryRun
-        ? `would import ${showCount(carried, 'key')}`
-        : `imported ${showCount(written, 'key')}`,
+      dryRun ? `would import ${amount(carried, 'key')}` : `imported ${amount(written, 'key')}`,
       kept > 0 && `skipped ${kept} that had a value`,
       expired > 0 && `skipped ${expired} that expired meanwhile`,
       ...listed(dryRun ? 'skip' : 'skipped', this.skipped),

@@ -2,11 +2,11 @@ import { createReadStream } from 'node:fs'
 import type { AnnealClient, BatchResult, Quorum } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import { jsonBodyBytesMax, mebi } from '../../core/limits.ts'
-import { isoTime } from '../../core/wording.ts'
+import { amount, isoTime } from '../../core/wording.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
-import { printable, showCount } from '../common/format.ts'
+import { printable } from '../common/format.ts'
 import { quorumOption, reviveOption } from '../common/options.ts'
 import { clearLine, notify, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
@@ -146,14 +146,14 @@ class ImportReport {
 
   get summary(): string {
     const { written, kept, expired, revived, siblingsDropped, bad } = this.counts
-    const parts = [`imported ${showCount(written, 'line')}`]
+    const parts = [`imported ${amount(written, 'line')}`]
     if (kept > 0) parts.push(`skipped ${kept} whose keys had a value`)
     if (expired > 0) parts.push(`skipped ${expired} that had expired (--revive imports them)`)
-    if (revived > 0) parts.push(`found ${showCount(revived, 'expired value')} to revive`)
+    if (revived > 0) parts.push(`found ${amount(revived, 'expired value')} to revive`)
     if (siblingsDropped > 0) {
-      parts.push(`left out ${showCount(siblingsDropped, 'expired sibling')}`)
+      parts.push(`left out ${amount(siblingsDropped, 'expired sibling')}`)
     }
-    if (bad > 0) parts.push(`skipped ${showCount(bad, 'bad line')}`)
+    if (bad > 0) parts.push(`skipped ${amount(bad, 'bad line')}`)
     return parts.join(', ')
   }
 }
@@ -264,7 +264,7 @@ async function importLines(
       report.noteBadLine(number, thrown.message)
     }
     if (isRedrawn && number % linesPerProgress === 0)
-      await terminal.out(`${clearLine}${showCount(report.counts.written, 'line')} imported\r`)
+      await terminal.out(`${clearLine}${amount(report.counts.written, 'line')} imported\r`)
   }
   await writer.finish()
 }

@@ -1,7 +1,7 @@
 import type { KeyDetails, ListOptions } from '../../client/index.ts'
-import { showSize } from '../../core/wording.ts'
+import { amount, showSize } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
-import { joinLines, printable, showCount, showIsoTime } from '../common/format.ts'
+import { joinLines, printable, showIsoTime } from '../common/format.ts'
 import { quorumOption, wholeNumber } from '../common/options.ts'
 import { forStdout, notify, showJson, type Terminal, tabbedLine } from '../common/terminal.ts'
 import { pagesOfKeys } from './retry.ts'
@@ -81,7 +81,7 @@ export async function printKeys(
   if (escaped > 0 && !terminal.isInteractive)
     notify(
       terminal,
-      `control characters were escaped in ${showCount(escaped, 'key')}; --json has the exact names`
+      `control characters were escaped in ${amount(escaped, 'key')}; --json has the exact names`
     )
   if (more) notify(terminal, `there are more keys than --limit ${limit}`)
   const which =

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import {
   type AnnealClient,
   AnnealClientError,
@@ -6,12 +5,8 @@ import {
   type ListOptions,
   type ListResult
 } from '../../client/index.ts'
-import { isTransientError } from '../common/exit.ts'
+import { repeatUntil, retryForMs } from '../../client/retry.ts'
 
-/** How long a call is retried. This is long enough for a failover or the restart of a node. */
-const retryForMs = 30_000
-const firstPauseMs = 200
-const longestPauseMs = 2000
 /** A successful read may find one value, siblings, or no value. */
 const readStatuses = [200, 300, 404]
 
@@ -19,24 +14,21 @@ const readStatuses = [200, 300, 404]
  * Repeats a call that is safe to repeat, while it fails with a transient error. The retries have no limit while the
  * node is overloaded or the token is over its rate, because the node is alive. Other errors end the retries after `patienceMs`.
  */
-export async function withRetries<T>(
+export function withRetries<T>(
   call: () => Promise<T>,
   patienceMs = retryForMs,
   onRetry?: (error: Error) => void
 ): Promise<T> {
   let deadlineMs = performance.now() + patienceMs
-  for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, longestPauseMs)) {
-    try {
-      return await call()
-    } catch (thrown) {
-      if (!isTransientError(thrown)) throw thrown
-      if (thrown.code === 'overloaded' || thrown.code === 'rate_limited')
-        deadlineMs = performance.now() + patienceMs
-      else if (performance.now() >= deadlineMs) throw thrown
-      onRetry?.(thrown)
-    }
-    await sleep(pauseMs)
+  const mayRepeat = (error: AnnealClientError) => {
+    if (!error.isTransient) return false
+    if (error.code === 'overloaded' || error.code === 'rate_limited')
+      deadlineMs = performance.now() + patienceMs
+    else if (performance.now() >= deadlineMs) return false
+    onRetry?.(error)
+    return true
   }
+  return repeatUntil(Infinity, mayRepeat, call)
 }
 
 /** Makes the first call of a command. It fails at once, as after a mistyped address, unless the node asks it to wait. */

@@ -7,7 +7,7 @@ import { messageOf } from '../../core/errors.ts'
 import { featureLevelProblem } from '../../core/feature-level.ts'
 import { sumOf } from '../../core/lists.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
-import { showSize } from '../../core/wording.ts'
+import { roughDuration, showSize } from '../../core/wording.ts'
 import { featureLevelMaxOf } from '../../server/cluster/feature-level.ts'
 import type { ConfigFlags } from '../../server/config/config-layers.ts'
 import { memoryBudget } from '../../server/config/memory-budget.ts'
@@ -25,7 +25,7 @@ import { diskSizeOf } from '../../storage/leveldb/files/disk-space.ts'
 import { levelOptionsWithin } from '../../storage/leveldb/level-options.ts'
 import { areFilesDamaged, rootMessage } from '../../storage/rows/damage.ts'
 import { CliExit, failedExit, usageExit } from '../common/exit.ts'
-import { showDuration, timeLeft } from '../common/format.ts'
+import { timeLeft } from '../common/format.ts'
 import { clearLine, isStyled, notify, showJson, type Terminal } from '../common/terminal.ts'
 import { ClusterConnection } from '../connection/cluster-connection.ts'
 import { configSourcesOf } from '../start.ts'
@@ -68,7 +68,7 @@ export async function cloneHost(flags: CloneFlags, given: Terminal): Promise<voi
     const lines = nodes.map(
       ({ node, from, bytes }) => `${node} has ${showSize(bytes)} from ${from}.\n`
     )
-    const text = `${lines.join('')}The clone took ${showDuration(seconds)}. Start the node now. It fetches what has changed since.\n`
+    const text = `${lines.join('')}The clone took ${roughDuration(seconds)}. Start the node now. It fetches what has changed since.\n`
     const { receivedBytes } = host
     await terminal.out(flags.json ? showJson({ nodes, receivedBytes, seconds }) : text)
   } finally {

@@ -1,5 +1,5 @@
 import { stripVTControlCharacters } from 'node:util'
-import { isoTime } from '../../core/wording.ts'
+import { isoTime, roughDuration } from '../../core/wording.ts'
 
 /** The joiners within Persian words and emoji, and the tags of a flag such as that of Scotland. They change what a reader sees. */
 const visibleJoiners =
@@ -35,23 +35,9 @@ function visibleLength(cell: string): number {
   return [...stripVTControlCharacters(cell)].length
 }
 
-/** Formats a duration with its two largest units. */
-export function showDuration(seconds: number): string {
-  const whole = Math.floor(seconds)
-  if (whole < 60) return `${whole}s`
-  if (whole < 3600) return `${Math.floor(whole / 60)}m ${whole % 60}s`
-  if (whole < 86_400) return `${Math.floor(whole / 3600)}h ${Math.floor((whole % 3600) / 60)}m`
-  return `${Math.floor(whole / 86_400)}d ${Math.floor((whole % 86_400) / 3600)}h`
-}
-
 /** Formats an ISO time without its milliseconds. */
 export function showIsoTime(time: string): string {
   return time.replace(/\.\d+Z$/, 'Z')
-}
-
-/** Formats "1 key" or "2 keys". */
-export function showCount(number: number, word: string): string {
-  return `${number} ${word}${number === 1 ? '' : 's'}`
 }
 
 /** Ends each text with a newline, and joins them. */
@@ -66,5 +52,5 @@ export function secondsSince(start: string, end = isoTime(Date.now())): number {
 
 /** Formats the remaining time as one part of a line of progress, or as none if it is unknown. */
 export function timeLeft(etaSeconds: number | null): string[] {
-  return etaSeconds === null ? [] : [`${showDuration(Math.ceil(etaSeconds))} left`]
+  return etaSeconds === null ? [] : [`${roughDuration(Math.ceil(etaSeconds))} left`]
 }

@@ -1,7 +1,8 @@
 import { maxBy } from '../../core/order.ts'
+import { amount } from '../../core/wording.ts'
 import { hostCountOf } from '../../ring/member.ts'
 import { type Hosted, HostNames } from '../../ring/membership/host-names.ts'
-import { printable, showCount } from './format.ts'
+import { printable } from './format.ts'
 
 /** A table with more hosts than this leaves out those about which there is nothing to say. */
 export const shortListMax = 16
@@ -9,8 +10,8 @@ export const shortListMax = 16
 /** Formats "3 members", or "3 hosts, 12 members" if a host has several. */
 export function countMembers(members: readonly Hosted[]): string {
   const hosts = hostCountOf(members)
-  const all = showCount(members.length, 'member')
-  return hosts === members.length ? all : `${showCount(hosts, 'host')}, ${all}`
+  const all = amount(members.length, 'member')
+  return hosts === members.length ? all : `${amount(hosts, 'host')}, ${all}`
 }
 
 /** One line of a table of hosts, with the nodes that it sums up. */

@@ -1,10 +1,11 @@
 import { isUtf8 } from 'node:buffer'
 import type { GetResult, ReadOptions, Sibling } from '../../client/index.ts'
 import { latin1Bytes } from '../../core/bytes.ts'
+import { amount } from '../../core/wording.ts'
 import { Collection } from '../../server/redis/commands/collection.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
 import { failedExit } from '../common/exit.ts'
-import { printable, showCount, table } from '../common/format.ts'
+import { printable, table } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import { notify, showJson, type Terminal } from '../common/terminal.ts'
 import { valueDocument } from './value-document.ts'
@@ -66,7 +67,7 @@ function collectionTable(collection: Collection): string {
     .map((entry) => entry.slice(0, head.length).map(String).map(cellOf))
   const rest =
     collection.size > membersShown ? '… redirect the output to get all of them as JSON\n' : ''
-  return `a ${name} with ${showCount(collection.size, head[0])}\n${table(head, rows)}${rest}`
+  return `a ${name} with ${amount(collection.size, head[0])}\n${table(head, rows)}${rest}`
 }
 
 function cellOf(byteString: string): string {
@@ -79,13 +80,7 @@ function siblingRow({ etag, value, lastModified, expires }: Sibling): string[] {
   const start = Buffer.from(value.subarray(0, previewBytesMax)).toString('utf8')
   const more = value.length > previewBytesMax ? '…' : ''
   const preview = start.includes('\ufffd') ? '(binary)' : printable(start + more)
-  return [
-    printable(etag),
-    showCount(value.length, 'byte'),
-    lastModified,
-    expires ?? 'never',
-    preview
-  ]
+  return [printable(etag), amount(value.length, 'byte'), lastModified, expires ?? 'never', preview]
 }
 
 function resultDocument(result: GetResult): object {

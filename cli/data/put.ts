@@ -1,7 +1,7 @@
 import { editOf } from '../../client/edit.ts'
+import { amount } from '../../core/wording.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
-import { showCount } from '../common/format.ts'
 import { ttlOption } from '../common/options.ts'
 import { addWriteOptions, type ReadThenWriteOptions, readThenWrite } from './read-then-write.ts'
 import { readValue } from './read-value.ts'
@@ -55,7 +55,7 @@ export function registerPut(program: CliCommand): void {
       const expiry = result.expires === null ? '' : `, which expires at ${result.expires}`
       return {
         result,
-        text: `stored ${showCount(value.length, 'byte')} as ${bucket}/${key}${expiry}`
+        text: `stored ${amount(value.length, 'byte')} as ${bucket}/${key}${expiry}`
       }
     })
   })

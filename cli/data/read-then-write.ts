@@ -1,8 +1,9 @@
 import type { Quorum, Sibling, WriteResult } from '../../client/index.ts'
 import { valuesOf } from '../../client/update.ts'
+import { amount } from '../../core/wording.ts'
 import type { CliCommand, Invocation } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
-import { printable, showCount } from '../common/format.ts'
+import { printable } from '../common/format.ts'
 import { ifMatchOption, quorumOption } from '../common/options.ts'
 import { notify } from '../common/terminal.ts'
 
@@ -50,6 +51,5 @@ export async function readThenWrite(
   const written = result ?? { context: null, etag: null, expires: null }
   const siblingsSettled = read?.kind === 'siblings' ? read.siblings.length : 0
   await print({ bucket, key, ...written, siblingsSettled }, () => `${printable(text)}\n`)
-  if (siblingsSettled > 0)
-    notify(terminal, `this replaced ${showCount(siblingsSettled, 'sibling')}`)
+  if (siblingsSettled > 0) notify(terminal, `this replaced ${amount(siblingsSettled, 'sibling')}`)
 }

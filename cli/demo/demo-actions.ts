@@ -1,7 +1,7 @@
 import { idsOf } from '../../core/lists.ts'
+import { amount } from '../../core/wording.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { failedExit } from '../common/exit.ts'
-import { showCount } from '../common/format.ts'
 import { followRepair, showRepairProgress, showRepairSummary } from '../repair/progress.ts'
 import { type DemoCluster, type Say, showNodeIds } from './demo-cluster.ts'
 import { differingPartitions, readTrees } from './differing-partitions.ts'
@@ -149,7 +149,7 @@ async function repairDemo(cluster: DemoCluster, diverged: Set<NodeProcess>, say:
     cluster.down.length === 0
       ? `all replicas are equal: ${all} of ${all} roots`
       : `the running replicas are equal; down and not compared: ${showNodeIds(cluster.down)}`
-  const result = differing === 0 ? equal : `${showCount(differing, 'partition')} of ${all} differ`
+  const result = differing === 0 ? equal : `${amount(differing, 'partition')} of ${all} differ`
   say(`${result}; background repair resumed`)
   if (differing === 0) diverged.clear()
   return { repairs, partitionsDiffering: differing }

@@ -1,8 +1,8 @@
 import { cp, rename, rm } from 'node:fs/promises'
 import { sumOf } from '../../core/lists.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
+import { amount } from '../../core/wording.ts'
 import { commandName } from '../../server/process/package-root.ts'
-import { showCount } from '../common/format.ts'
 import { waitFor } from '../common/wait-for.ts'
 import { defaultNode } from '../connection/cluster-connection.ts'
 import type { DemoCluster, Say } from './demo-cluster.ts'
@@ -39,7 +39,7 @@ export async function diverge(
     await rm(copy, { recursive: true, force: true })
     await cp(data, copy, { recursive: true })
   })
-  say(`copied the data of ${id}; writing ${showCount(keys, 'key')} to all replicas`)
+  say(`copied the data of ${id}; writing ${amount(keys, 'key')} to all replicas`)
   // Each call writes other keys, so that the old copy has none of them.
   const prefix = await unusedPrefix(first)
   const keyName = (number: number) => `${prefix}-${number + 1}`
@@ -60,7 +60,7 @@ export async function diverge(
     return Math.max(0, ...replicas.map((tree) => tree.keys - own.keys))
   })
   const partitionsDiffering = differingPartitions(all).length
-  const loss = `${showCount(keysMissing, 'key')} missing in ${showCount(partitionsDiffering, 'partition')}`
+  const loss = `${amount(keysMissing, 'key')} missing in ${amount(partitionsDiffering, 'partition')}`
   say(`${id} is back with the old copy: ${loss}`)
   const nodeOption = first.url === defaultNode ? '' : ` --node ${first.url}`
   say(`  one of them: ${commandName} key ${bucket} ${keyName(0)}${nodeOption}`)

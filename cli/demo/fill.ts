@@ -1,7 +1,7 @@
 import { batches, consecutive } from '../../core/lists.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
+import { amount } from '../../core/wording.ts'
 import { batchWithRetries } from '../bulk/retry.ts'
-import { showCount } from '../common/format.ts'
 import type { Say } from './demo-cluster.ts'
 import type { NodeProcess } from './node-process.ts'
 
@@ -27,7 +27,7 @@ export async function fill(
   }
   await forEachAtOnce(batches(consecutive(0, keys), keysPerBatch), batchesAtOnce, write)
   say(
-    `wrote ${showCount(keys, 'key')} of ${showCount(valueBytes, 'byte')} to the bucket ${bucket}, on all replicas`
+    `wrote ${amount(keys, 'key')} of ${amount(valueBytes, 'byte')} to the bucket ${bucket}, on all replicas`
   )
   return { keysWritten: keys }
 }

@@ -2,10 +2,11 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
+import { amount } from '../../core/wording.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
 import { exitFor, failedExit } from '../common/exit.ts'
-import { joinLines, showCount, table } from '../common/format.ts'
+import { joinLines, table } from '../common/format.ts'
 import { notify, onStopSignal, type Terminal } from '../common/terminal.ts'
 import { ClusterConnection } from '../connection/cluster-connection.ts'
 import { controlPath, listenForCommands } from './control-socket.ts'
@@ -109,7 +110,7 @@ function welcome(
   const path = 'kv/demo/greeting'
   const port = portOption(httpPort)
   return joinLines([
-    `Anneal runs on this machine: ${showCount(nodes.length, 'node')}, ready after ${seconds.toFixed(1)} s.\n`,
+    `Anneal runs on this machine: ${amount(nodes.length, 'node')}, ready after ${seconds.toFixed(1)} s.\n`,
     table(['  node', 'HTTP', 'peers', 'pid'], rows),
     'Write on one node, read on another:\n',
     `  curl -X PUT -H 'Content-Type: text/plain' --data-binary 'hello' ${first?.url}/${path}`,

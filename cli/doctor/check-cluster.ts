@@ -1,9 +1,8 @@
 import { type AnnealClient, AnnealClientError } from '../../client/index.ts'
 import { distinct } from '../../core/lists.ts'
-import { showSize } from '../../core/wording.ts'
+import { amount, showSize } from '../../core/wording.ts'
 import { hostCountOf } from '../../ring/member.ts'
 import type { Finding } from '../../server/status/schemas.ts'
-import { showCount } from '../common/format.ts'
 import { showChangeProgress, showSteps } from '../node/wording.ts'
 import { fetchReport, isMember, type StatusReport } from '../status/report.ts'
 import { showRepairs, showReplicaHealth } from '../status/wording.ts'
@@ -118,7 +117,7 @@ function outcomeWithoutFinding(
 function showAnswers({ members }: StatusReport): string {
   const counted = members.filter(isMember)
   const hosts = hostCountOf(counted)
-  const where = hosts < counted.length ? `, on ${showCount(hosts, 'host')}` : ''
+  const where = hosts < counted.length ? `, on ${amount(hosts, 'host')}` : ''
   return `${counted.filter(({ reachable }) => reachable).length} of ${counted.length} members answer${where}`
 }
 
@@ -130,5 +129,5 @@ function showFreeSpace({ members }: StatusReport): string {
 function showExpiry({ members }: StatusReport): string {
   const least = Math.min(...members.flatMap(({ certificateSeconds }) => certificateSeconds ?? []))
   if (!Number.isFinite(least)) return 'TLS is off'
-  return `the first certificate or CA expires in ${showCount(Math.floor(least / 86_400), 'day')}`
+  return `the first certificate or CA expires in ${amount(Math.floor(least / 86_400), 'day')}`
 }

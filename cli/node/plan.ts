@@ -1,9 +1,9 @@
 import type { ChangePlan } from '../../client/index.ts'
 import { sumOf } from '../../core/lists.ts'
-import { showSize } from '../../core/wording.ts'
+import { amount, roughDuration, showSize } from '../../core/wording.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, type CliCommand, type ClusterOptions } from '../common/command.ts'
-import { joinLines, printable, showCount, showDuration, table } from '../common/format.ts'
+import { joinLines, printable, table } from '../common/format.ts'
 import { type HostLine, linesByHost, shortListMax } from '../common/hosts.ts'
 import type { Paint } from '../common/terminal.ts'
 import { nodeCommand, showSteps, showWarnings } from './wording.ts'
@@ -33,9 +33,9 @@ export function planSummary({
   etaSeconds
 }: ChangePlan): string {
   const total = (field: 'partitions' | 'rows' | 'bytes') => sumOf(moves, (move) => move[field])
-  const copies = `${showCount(total('partitions'), 'new replica')} of ${showCount(partitions.length, 'partition')}`
-  const data = `${showCount(total('rows'), 'row')} (${showSize(total('bytes'))})`
-  const time = showDuration(Math.max(1, Math.ceil(etaSeconds)))
+  const copies = `${amount(total('partitions'), 'new replica')} of ${amount(partitions.length, 'partition')}`
+  const data = `${amount(total('rows'), 'row')} (${showSize(total('bytes'))})`
+  const time = roughDuration(Math.max(1, Math.ceil(etaSeconds)))
   const totals = moves.length === 0 ? 'no rows move' : `${copies}: ${data} move in about ${time}`
   const dead = new HostNames(nodes)
     .shorten(removed)
@@ -80,16 +80,16 @@ function nodeTable({ nodes }: ChangePlan, lines: HostLine<PlannedNode>[]): strin
   const rows = lines.map(({ name, nodes: group, model }) => {
     const total = (field: Figure) => sumOf(group, (node) => node[field])
     const holders = (field: Figure) => group.filter((node) => node[field] > 0).length
-    const amount = (rows: Figure, bytes: Figure) =>
-      total(rows) === 0 ? '-' : `${showCount(total(rows), 'row')}, ${showSize(total(bytes))}`
+    const moved = (rows: Figure, bytes: Figure) =>
+      total(rows) === 0 ? '-' : `${amount(total(rows), 'row')}, ${showSize(total(bytes))}`
     const freeBytes = Math.min(...group.flatMap((node) => node.freeBytes ?? []))
     return [
       printable(name),
       ...(isShared ? [`${holders('partitionsBefore')} -> ${holders('partitionsAfter')}`] : []),
       printable(model.zone || '-'),
       `${total('partitionsBefore')} -> ${total('partitionsAfter')}`,
-      amount('rowsIn', 'bytesIn'),
-      amount('rowsOut', 'bytesOut'),
+      moved('rowsIn', 'bytesIn'),
+      moved('rowsOut', 'bytesOut'),
       Number.isFinite(freeBytes) ? showSize(freeBytes) : 'unknown'
     ]
   })

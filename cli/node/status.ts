@@ -1,16 +1,9 @@
 import type { MembershipStatus, PastChange, RingMember } from '../../client/index.ts'
 import { idsOf, sumOf } from '../../core/lists.ts'
+import { amount, roughDuration } from '../../core/wording.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, type CliCommand, type ClusterOptions } from '../common/command.ts'
-import {
-  joinLines,
-  printable,
-  secondsSince,
-  showCount,
-  showDuration,
-  showIsoTime,
-  table
-} from '../common/format.ts'
+import { joinLines, printable, secondsSince, showIsoTime, table } from '../common/format.ts'
 import { countMembers, hostColumns, linesByHost } from '../common/hosts.ts'
 import type { Paint } from '../common/terminal.ts'
 import { watchMembership } from './watch-membership.ts'
@@ -40,7 +33,7 @@ function formatMembership(membership: MembershipStatus, options: ClusterOptions,
   const phase = change === null ? paint('good', printable(state)) : paint('warning', change.phase)
   const size = countMembers(members.filter(({ waiting }) => !waiting))
   const sections = [
-    `layout ${layout}: ${phase}, ${size}, ${showCount(replicas, 'replica')} of each key\n`,
+    `layout ${layout}: ${phase}, ${size}, ${amount(replicas, 'replica')} of each key\n`,
     memberTable(members, paint),
     change &&
       joinLines([
@@ -96,7 +89,7 @@ function nextSteps({ members, staged }: MembershipStatus, options: ClusterOption
 
 function historyTable(history: readonly PastChange[]): string {
   const lines = history.map(({ layout, changes, started, finished, rowsMoved, outcome }) => {
-    const took = finished === null ? '-' : showDuration(secondsSince(started, finished))
+    const took = finished === null ? '-' : roughDuration(secondsSince(started, finished))
     const rows = finished === null ? '-' : `${rowsMoved}`
     const start = showIsoTime(started)
     return [`${layout}`, start, took, rows, outcome, showSteps(changes)].map(printable)

@@ -1,9 +1,9 @@
 import type { ChangeStep, RunningChange } from '../../client/index.ts'
 import { formatChangeSteps } from '../../core/change-steps.ts'
 import { sumOf } from '../../core/lists.ts'
-import { showSize } from '../../core/wording.ts'
+import { amount, showSize } from '../../core/wording.ts'
 import type { ClusterOptions } from '../common/command.ts'
-import { joinLines, printable, showCount, timeLeft } from '../common/format.ts'
+import { joinLines, printable, timeLeft } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 
 /** Formats steps as "join n4, leave n2". */
@@ -34,9 +34,9 @@ export function showChangeProgress(change: RunningChange): string {
   const parts = [
     `${Math.floor(progress * 100)} % overall`,
     ...timeLeft(etaSeconds || null),
-    `${showCount(rowsMoved, 'row')} moved (${showSize(bytesMoved)})`
+    `${amount(rowsMoved, 'row')} moved (${showSize(bytesMoved)})`
   ]
-  const inPhase = `${phase}: ${partitions.done} of ${showCount(partitions.total, 'partition')}`
+  const inPhase = `${phase}: ${partitions.done} of ${amount(partitions.total, 'partition')}`
   return printable(`${inPhase}; ${parts.join(', ')}`)
 }
 
@@ -45,7 +45,7 @@ export function showWaits({ waitingFor }: RunningChange): string[] {
   const groups = Map.groupBy(waitingFor, ({ node, name = node, reason }) => `${name} ${reason}`)
   return [...groups].map(([sentence, group]) => {
     const partitions = sumOf(group, (wait) => wait.partitions)
-    const extent = partitions === 0 ? '' : ` in ${showCount(partitions, 'partition')}`
+    const extent = partitions === 0 ? '' : ` in ${amount(partitions, 'partition')}`
     return printable(`waiting for ${group[0]?.name ?? group[0]?.node}${extent}: ${sentence}`)
   })
 }

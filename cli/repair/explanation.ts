@@ -1,6 +1,6 @@
 import type { RepairRunStatus } from '../../client/index.ts'
-import { showSize } from '../../core/wording.ts'
-import { joinLines, printable, showCount, table } from '../common/format.ts'
+import { amount, showSize } from '../../core/wording.ts'
+import { joinLines, printable, table } from '../common/format.ts'
 
 type Explanation = NonNullable<RepairRunStatus['explanation']>
 
@@ -41,7 +41,7 @@ export function showExplanation(run: RepairRunStatus, explanation: Explanation):
   ]
   const sections = [table(['hashes', 'compared', 'different', ''], levelRows)]
   if (keyRows.length > 0) {
-    const rest = unnamed > 0 ? joinLines([`and ${showCount(unnamed, 'further difference')}`]) : ''
+    const rest = unnamed > 0 ? joinLines([`and ${amount(unnamed, 'further difference')}`]) : ''
     sections.push(table(['key', 'partition', 'leaf', 'direction'], keyRows) + rest)
   }
   sections.push(showReads(run, keyLog), table(['', 'traffic', 'round trips'], costRows))
@@ -51,7 +51,7 @@ export function showExplanation(run: RepairRunStatus, explanation: Explanation):
 function showReads(run: RepairRunStatus, keyLog: Explanation['keyLog']): string {
   const { rowsRead, rowsSent, rowsReceived, leavesExplained, leavesCompared } = run
   return joinLines([
-    `The replicas read ${showCount(rowsRead, 'row')} and shipped ${rowsSent + rowsReceived}.`,
+    `The replicas read ${amount(rowsRead, 'row')} and shipped ${rowsSent + rowsReceived}.`,
     `The key logs explained ${leavesExplained} of ${leavesCompared} differing leaves, and ${leavesCompared - leavesExplained} were read whole.`,
     `The key log of this node has ${showSize(keyLog.bytes)}, and its limit is ${showSize(keyLog.bytesMax)}.`
   ])

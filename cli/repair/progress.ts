@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type AnnealClient, AnnealClientError, type RepairRunStatus } from '../../client/index.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
-import { showSize } from '../../core/wording.ts'
+import { amount, showSize } from '../../core/wording.ts'
 import { failedExit } from '../common/exit.ts'
-import { printable, secondsSince, showCount, timeLeft } from '../common/format.ts'
+import { printable, secondsSince, timeLeft } from '../common/format.ts'
 import { hasEndedJob, pollJob } from '../common/poll-job.ts'
 
 const barCells = 16
@@ -35,7 +35,7 @@ function explainLoss(thrown: unknown): never {
 
 export function showRepairProgress(run: RepairRunStatus, rowsPerSecond: number): string {
   const reasons = run.state === 'running' && run.reason !== null ? [run.reason] : []
-  const findings = [`${Math.round(rowsPerSecond)} rows/s`, showCount(run.differences, 'difference')]
+  const findings = [`${Math.round(rowsPerSecond)} rows/s`, amount(run.differences, 'difference')]
   // The most useful figures come first, because a narrow terminal cuts off the end.
   const parts = [
     `${String(Math.floor(run.progress * 100)).padStart(3)} %`,
@@ -59,13 +59,13 @@ export function showRepairSummary(run: RepairRunStatus): string {
   const seconds = secondsSince(run.startedAt, run.finishedAt ?? run.startedAt)
   const { done, total } = run.partitions
   // A run compares each partition with each of its other replicas.
-  const compared = `${done} of ${showCount(total, 'pair')} of replicas compared`
-  const found = showCount(run.differences, 'difference')
-  const shipped = `${showCount(run.rowsSent, 'row')} sent, ${run.rowsReceived} received`
+  const compared = `${done} of ${amount(total, 'pair')} of replicas compared`
+  const found = amount(run.differences, 'difference')
+  const shipped = `${amount(run.rowsSent, 'row')} sent, ${run.rowsReceived} received`
   const outcome = run.state === 'done' && run.skipped.length > 0 ? 'incomplete' : run.state
   const lines = [
     `repair ${outcome}${run.dryRun ? ' (dry run: nothing was shipped)' : ''}: ${compared}, ${found}`,
-    `${shipped}, ${showSize(run.dataBytes)} of rows, ${showSize(run.indexBytes)} of index, ${showCount(run.roundTrips, 'round trip')}, ${seconds.toFixed(1)} s`
+    `${shipped}, ${showSize(run.dataBytes)} of rows, ${showSize(run.indexBytes)} of index, ${amount(run.roundTrips, 'round trip')}, ${seconds.toFixed(1)} s`
   ]
   if (run.skipped.length > 0) lines.push(printable(`not reached: ${run.skipped.join(', ')}`))
   if (run.reason !== null) lines.push(printable(run.reason))

@@ -1,7 +1,7 @@
 import { sum, sumOf } from '../../core/lists.ts'
-import { showLatency, showSize } from '../../core/wording.ts'
+import { roughDuration, showLatency, showSize } from '../../core/wording.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
-import { printable, showDuration, table } from '../common/format.ts'
+import { printable, table } from '../common/format.ts'
 import { hostColumns, linesByHost } from '../common/hosts.ts'
 import type { Paint } from '../common/terminal.ts'
 import { isAnswering, type NodeOverview, type StatusReport } from './report.ts'
@@ -38,7 +38,7 @@ export function memberTable(
       ),
       ...(hasZones ? [printable([model.region, model.zone].filter(Boolean).join('/') || '-')] : []),
       ...(hasMixedVersions ? [printable(model.version ?? '-')] : []),
-      uptimes.length === 0 ? '-' : showDuration(Math.min(...uptimes)),
+      uptimes.length === 0 ? '-' : roughDuration(Math.min(...uptimes)),
       isCounting ? '-' : total(({ keys }) => keys, String),
       total(({ dataBytes }) => dataBytes, showSize),
       total(({ hints }) => hints?.count ?? null, String),
@@ -129,5 +129,5 @@ function stateOf({ state, waiting, membership, slowness }: NodeOverview): string
 function lastVerified(nodes: readonly NodeOverview[]): string {
   if (nodes.some(({ repair }) => repair !== null && repair.neverEqual > 0)) return 'not yet'
   const ages = nodes.flatMap(({ repair }) => repair?.oldestEqualSeconds ?? [])
-  return ages.length === 0 ? '-' : `${showDuration(Math.max(...ages))} ago`
+  return ages.length === 0 ? '-' : `${roughDuration(Math.max(...ages))} ago`
 }

@@ -1,5 +1,5 @@
-import { amount, asSentence, names, repairName } from '../../core/wording.ts'
-import { printable, secondsSince, showDuration, table, timeLeft } from '../common/format.ts'
+import { amount, asSentence, names, repairName, roughDuration } from '../../core/wording.ts'
+import { printable, secondsSince, table, timeLeft } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 import { showChangeProgress, showSteps } from '../node/wording.ts'
 import type { ClusterOverview, StatusReport } from './report.ts'
@@ -14,7 +14,7 @@ const outcomeTones = new Map<string, Parameters<Paint>[0]>([
 ])
 
 function ago(time: string): string {
-  return `${showDuration(secondsSince(time))} ago`
+  return `${roughDuration(secondsSince(time))} ago`
 }
 
 export function showReplicaHealth({ summary, verifiedAt }: ClusterOverview['replicas']): string {

@@ -1,6 +1,6 @@
 import type { JSX } from 'preact'
 import type { BackupJob, BackupListing } from '../../client/gen/admin-types.ts'
-import { showSize } from '../../core/wording.ts'
+import { roughDuration, showCount, showSize } from '../../core/wording.ts'
 import { callMembers } from './api/call-members.ts'
 import { ScrollCard } from './components/card.tsx'
 import { ConfirmButton } from './components/confirm-button.tsx'
@@ -8,7 +8,7 @@ import type { ActionToConfirm } from './components/dialogs.tsx'
 import { Mark, OutcomeMark } from './components/mark.tsx'
 import { DataTable, TableRow } from './components/table.tsx'
 import { EmptyNote, Note, Notice, ViewError, WithCode } from './components/text.tsx'
-import { countText, durationText, nodesText, percentText, timeText, tookText } from './format.ts'
+import { nodesText, percentText, timeText, tookText } from './format.ts'
 import { type Polling, usePolled } from './hooks/use-polled.ts'
 
 /** The answer of one member to `GET /admin/backups`. */
@@ -45,7 +45,7 @@ export function BackupsView({
     <>
       <Note>
         {scheduler &&
-          `A backup runs every ${durationText(scheduler.intervalMs / 1000)}, aligned to ${scheduler.at} UTC.`}
+          `A backup runs every ${roughDuration(scheduler.intervalMs / 1000)}, aligned to ${scheduler.at} UTC.`}
       </Note>
       {scheduler && (
         <ConfirmButton
@@ -150,7 +150,7 @@ function StoredBackups({ activity, polling }: { activity: BackupActivity; pollin
               backupMark(backup),
               timeText(backup.startedAt),
               tookText(backup),
-              countText(backup.rows),
+              showCount(backup.rows),
               showSize(backup.bytes),
               showSize(backup.addedBytes)
             ]}
@@ -188,7 +188,7 @@ function JobTable({ jobs }: { jobs: BackupActivity['jobs'] }) {
             job.node,
             timeText(job.startedAt),
             tookText(job),
-            countText(job.rows),
+            showCount(job.rows),
             showSize(job.bytes)
           ]}
         />

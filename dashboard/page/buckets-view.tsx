@@ -1,4 +1,4 @@
-import { amount, showSize } from '../../core/wording.ts'
+import { amount, roughDuration, showCount, showSize } from '../../core/wording.ts'
 import type { BucketPageJson, ClusterSnapshot } from '../api-types.ts'
 import { callNode, nodeClient } from './api/call-node.ts'
 import { bucketQuorum } from './bucket-quorum.ts'
@@ -8,7 +8,6 @@ import type { ActionToConfirm } from './components/dialogs.tsx'
 import { DataLink } from './components/links.tsx'
 import { DataTable, TableRow } from './components/table.tsx'
 import { EmptyNote, Note, ViewError } from './components/text.tsx'
-import { countText, durationText } from './format.ts'
 import { type Polling, usePolled } from './hooks/use-polled.ts'
 import { printableName } from './printable-name.ts'
 
@@ -55,9 +54,9 @@ export function BucketsView({
                 cells={[
                   <DataLink bucket={bucket} />,
                   <span class="tag">{type}</span>,
-                  countText(keys),
+                  showCount(keys),
                   showSize(bytes),
-                  ttl ? durationText(ttl) : <span class="unset">none</span>,
+                  ttl ? roughDuration(ttl) : <span class="unset">none</span>,
                   snapshot && bucketQuorum(snapshot, { type, r, w }, 'r'),
                   snapshot && bucketQuorum(snapshot, { type, r, w }, 'w'),
                   <div class="row-buttons" data-needs="bucket-admin">

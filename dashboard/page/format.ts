@@ -14,16 +14,8 @@ export function nodesText(ids: readonly string[]): string {
   return ids.length > namedNodesMax ? `${ids.length} nodes` : commaList(...ids)
 }
 
-export function countText(value: number): string {
-  return Math.round(value).toLocaleString('en')
-}
-
 export function percentText(fraction: number): string {
   return `${Math.round(fraction * 100)} %`
-}
-
-export function durationText(seconds: number): string {
-  return seconds < 1 ? `${seconds.toFixed(1)} s` : roughDuration(seconds)
 }
 
 /** Formats a date or Unix milliseconds as `2031-03-09 14:05:00`, in the browser's time zone. */
@@ -34,13 +26,13 @@ export function timeText(at: string | number): string {
 
 /** Formats the time since a date or Unix milliseconds, as at least one second. */
 export function ageText(at: string | number, nowMs: number): string {
-  return durationText(Math.max(1, (nowMs - new Date(at).getTime()) / 1000))
+  return roughDuration(Math.max(1, (nowMs - new Date(at).getTime()) / 1000))
 }
 
 /** Formats how long a job took, or gives a dash while it runs. */
 export function tookText(job: { startedAt: string; finishedAt: string | null }): string {
   if (job.finishedAt === null) return '–'
-  return durationText(Math.max(0, Date.parse(job.finishedAt) - Date.parse(job.startedAt)) / 1000)
+  return roughDuration(Math.max(0, Date.parse(job.finishedAt) - Date.parse(job.startedAt)) / 1000)
 }
 
 /** Shortens an ETag to the characters that tell versions apart. A revision has more than the 16 of a hash, and differs at its end. */

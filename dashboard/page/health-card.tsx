@@ -1,8 +1,7 @@
-import { asSentence } from '../../core/wording.ts'
+import { asSentence, showCount } from '../../core/wording.ts'
 import type { ClusterSnapshot } from '../api-types.ts'
 import { Facts } from './components/facts.tsx'
 import { Mark } from './components/mark.tsx'
-import { countText } from './format.ts'
 import { groupByHost, isClusterMember } from './host-groups.ts'
 import { memberColumns } from './members/node-figures.ts'
 
@@ -44,7 +43,7 @@ function clusterFacts(snapshot: ClusterSnapshot): Record<string, string | null> 
     'Hosts up': sharesHosts ? `${groupByHost(running).length} of ${hosts}` : null,
     [sharesHosts ? 'Processes up' : 'Nodes up']: `${running.length} of ${members.length}`,
     [isEveryPartitionCounted(snapshot) ? 'Keys' : 'Keys (partial count)']:
-      keys === null ? null : countText(keys),
+      keys === null ? null : showCount(keys),
     [haveAllReported ? 'On disk' : 'On disk (partial)']: onDisk
   }
 }

@@ -1,32 +1,16 @@
-import { readFileSync } from 'node:fs'
-
 /** Shares of the open-file limit. Peers get a fifth, and the rest is for logs and compactions. */
 export const clientsShare = 0.6
 export const tablesShare = 0.15
 
 /** The limit on open files and sockets. Infinite if there is none, null if it is unknown. */
 export function openFileLimit(): number | null {
-  // Node.js has raised the soft limit to the hard one.
-  const soft = fromProc() ?? fromReport()
-  if (soft === 'unlimited') return Infinity
-  const limit = Number(soft)
-  return Number.isInteger(limit) ? limit : null
-}
-
-/** Returns undefined on a system without /proc. */
-function fromProc(): string | undefined {
-  try {
-    return /^Max open files\s+(\S+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1]
-  } catch {
-    return undefined
-  }
-}
-
-function fromReport(): unknown {
   // Otherwise the report does a reverse DNS lookup for every connection.
   Object.assign(process.report, { excludeNetwork: true })
   const report: { userLimits?: { open_files?: { soft?: unknown } } } = process.report.getReport()
-  return report.userLimits?.open_files?.soft
+  // Node.js has raised the soft limit to the hard one.
+  const soft = report.userLimits?.open_files?.soft
+  if (soft === 'unlimited') return Infinity
+  return typeof soft === 'number' ? soft : null
 }
 
 /**

@@ -2,10 +2,10 @@ import { rmSync } from 'node:fs'
 import { mkdir, mkdtemp, rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { showCount } from '../../cli/common/format.ts'
 import { differingPartitions, readTrees } from '../../cli/demo/differing-partitions.ts'
 import { NodeProcess } from '../../cli/demo/node-process.ts'
 import { assert } from '../../core/assert.ts'
+import { amount } from '../../core/wording.ts'
 import { withAnyPorts } from '../../server/process/any-port.ts'
 
 const tmpfsType = 0x01021994
@@ -49,7 +49,7 @@ export async function withNodes<T>(
   work: (nodes: readonly NodeProcess[]) => Promise<T>
 ): Promise<T> {
   const { directory } = options
-  progress(`starting ${showCount(size, 'node')}`)
+  progress(`starting ${amount(size, 'node')}`)
   await mkdir(directory, { recursive: true })
   if ((await statfs(directory)).type === tmpfsType) {
     progress(

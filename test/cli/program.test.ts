@@ -6,9 +6,9 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { test } from 'node:test'
-import { printable, showDuration, table } from '../../cli/common/format.ts'
+import { printable, table } from '../../cli/common/format.ts'
 import { demoEnvironment, planDemo } from '../../cli/demo/plan.ts'
-import { showSize } from '../../core/wording.ts'
+import { roughDuration, showSize } from '../../core/wording.ts'
 import { freePorts } from '../processes/harness/free-ports.ts'
 import { program } from '../processes/harness/program.ts'
 import { run } from './fake-terminal.ts'
@@ -89,7 +89,9 @@ test('an unsupported Node.js gets a one-line error', async (t) => {
     const ended = await runProcess(process.execPath, ['--require', pretend, program, 'demo'])
     assert.equal(ended.exitCode, 1)
     assert.equal(ended.stdout, '')
-    const line = new RegExp(`^anneal: Node\\.js 22 from 22\\.18 .* this is v${version}; .*npx anneal.*\\n$`)
+    const line = new RegExp(
+      `^anneal: Node\\.js 22 from 22\\.18 .* this is v${version}; .*npx anneal.*\\n$`
+    )
     assert.match(ended.stderr, line)
   }
 })
@@ -185,7 +187,10 @@ test('tables align by visible width, and control characters are escaped', () => 
     `x    y\n${coloured}   1\nabc  2\n`
   )
   assert.equal(printable('a\u001b\n\u202eb\u00e9'), 'a\\u{1b}\\u{a}\\u{202e}b\u00e9')
-  assert.equal([59.9, 60, 3661, 90_000].map(showDuration).join(), '59s,1m 0s,1h 1m,1d 1h')
+  assert.equal(
+    [0, 0.25, 59.9, 3661, 90_000].map(roughDuration).join(),
+    '0 s,0.3 s,60 s,61 min,25 h'
+  )
   assert.equal(
     [0, 1023, 1536, 300 * 1024 ** 2].map(showSize).join(),
     '0 bytes,1023 bytes,1.5 KiB,300 MiB'

@@ -1,7 +1,7 @@
 import { sum } from '../../../core/lists.ts'
-import { showLatency, showSize } from '../../../core/wording.ts'
+import { roughDuration, showCount, showLatency, showSize } from '../../../core/wording.ts'
 import type { NodeJson } from '../../api-types.ts'
-import { commaList, countText, durationText, percentText } from '../format.ts'
+import { commaList, percentText } from '../format.ts'
 
 /** Describes a host, given its processes, or a single process. Returns null if none has reported the figure. */
 export type NodeFigure = (nodes: readonly NodeJson[]) => string | null
@@ -29,19 +29,19 @@ function distinct(read: (node: NodeJson) => string | null): NodeFigure {
 /** The columns of the table of members, by their headings. */
 export const memberColumns = {
   Zone: distinct(({ region, zone }) => [region, zone].filter(Boolean).join(' / ')),
-  Partitions: summed((node) => node.partitionsHeld, countText),
-  Keys: summed((node) => node.keys, countText),
+  Partitions: summed((node) => node.partitionsHeld, showCount),
+  Keys: summed((node) => node.keys, showCount),
   'On disk': summed((node) => node.dataBytes, showSize),
   // The processes of a host share its disk.
   'Free disk': least((node) => node.diskFreeBytes, showSize),
   Memory: summed((node) => node.memoryBytes, showSize),
   CPU: summed((node) => node.cpu, percentText),
-  'Requests/s': summed((node) => node.requestsPerSecond, countText),
+  'Requests/s': summed((node) => node.requestsPerSecond, showCount),
   p99: most((node) => node.p99Ms, showLatency),
   Sync: most((node) => node.syncMs, showLatency),
   'Round trip': most((node) => node.roundTripMs, showLatency),
-  Hints: summed((node) => node.hints?.count, countText),
-  Uptime: least((node) => node.uptimeSeconds, durationText),
+  Hints: summed((node) => node.hints?.count, showCount),
+  Uptime: least((node) => node.uptimeSeconds, roughDuration),
   Version: distinct((node) => node.version)
 }
 
@@ -56,7 +56,7 @@ export const nodeCards: Record<string, Record<string, NodeFigure>> = {
     Memory: memberColumns.Memory,
     CPU: memberColumns.CPU,
     'Slow because': distinct((node) => node.slowness),
-    'Certificate expires in': least((node) => node.certificateSeconds, durationText)
+    'Certificate expires in': least((node) => node.certificateSeconds, roughDuration)
   },
   Storage: {
     Keys: memberColumns.Keys,
@@ -69,7 +69,7 @@ export const nodeCards: Record<string, Record<string, NodeFigure>> = {
   },
   Replication: {
     Partitions: memberColumns.Partitions,
-    'Partitions never verified': summed((node) => node.repair?.neverEqual, countText),
+    'Partitions never verified': summed((node) => node.repair?.neverEqual, showCount),
     'Background repair': distinct(({ repair }) => repair && commaList(repair.state, repair.reason)),
     'Hints for other nodes': memberColumns.Hints,
     'Size of the hints': summed((node) => node.hints?.bytes, showSize),

@@ -1,11 +1,11 @@
 import type { ComponentChildren } from 'preact'
 import type { ChangePlan } from '../../../client/gen/admin-types.ts'
 import { sumOf } from '../../../core/lists.ts'
-import { amount, showSize } from '../../../core/wording.ts'
+import { amount, showCount, showSize } from '../../../core/wording.ts'
 import { Mark } from '../components/mark.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note, WithCode } from '../components/text.tsx'
-import { commaList, countText } from '../format.ts'
+import { commaList } from '../format.ts'
 import { colourAt, groupByHost, type NodeGroup } from '../host-groups.ts'
 import { MovingRing } from './moving-ring.tsx'
 
@@ -48,8 +48,8 @@ export function PlanDetails({
             <TableRow
               cells={[
                 `${from ?? 'no replica'} → ${to}`,
-                countText(partitions),
-                countText(rows),
+                showCount(partitions),
+                showCount(rows),
                 showSize(bytes)
               ]}
             />

@@ -2,11 +2,11 @@ import { AnnealClientError } from '../../../client/client-error.ts'
 import type { ChangePlan } from '../../../client/gen/admin-types.ts'
 import { formatChangeSteps } from '../../../core/change-steps.ts'
 import { sumOf } from '../../../core/lists.ts'
-import { amount, showSize } from '../../../core/wording.ts'
+import { amount, roughDuration, showSize } from '../../../core/wording.ts'
 import type { ClusterSnapshot } from '../../api-types.ts'
 import { nodeClient } from '../api/call-node.ts'
 import type { ActionToConfirm } from '../components/dialogs.tsx'
-import { commaList, durationText } from '../format.ts'
+import { commaList } from '../format.ts'
 import { PlanDetails } from './plan-details.tsx'
 
 /** Shows the plan of the staged steps, and commits exactly that plan on confirmation. */
@@ -59,7 +59,7 @@ function planText({ changes, moves, etaSeconds }: ChangePlan, snapshot: ClusterS
   )
   const sentences = [
     rows > 0
-      ? `Copies ${amount(rows, 'row')} (${showSize(bytes)}) in about ${durationText(Math.max(1, etaSeconds))}.`
+      ? `Copies ${amount(rows, 'row')} (${showSize(bytes)}) in about ${roughDuration(Math.max(1, etaSeconds))}.`
       : 'Copies no rows.',
     dead.length > 0 &&
       `Declares ${commaList(...dead)} dead: a dead node's id can never be used again.`,

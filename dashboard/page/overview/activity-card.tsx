@@ -1,12 +1,20 @@
 import { formatChangeSteps } from '../../../core/change-steps.ts'
-import { amount, asSentence, capitalized, repairName, showSize } from '../../../core/wording.ts'
+import {
+  amount,
+  asSentence,
+  capitalized,
+  repairName,
+  roughDuration,
+  showCount,
+  showSize
+} from '../../../core/wording.ts'
 import type { SummaryJson } from '../../api-types.ts'
 import { nodeClient } from '../api/call-node.ts'
 import { Card } from '../components/card.tsx'
 import { ConfirmButton } from '../components/confirm-button.tsx'
 import type { ActionToConfirm } from '../components/dialogs.tsx'
 import { Note, WithCode } from '../components/text.tsx'
-import { ageText, commaList, countText, durationText } from '../format.ts'
+import { ageText, commaList } from '../format.ts'
 import { cancelRepairs } from './repair-buttons.tsx'
 
 const phases = {
@@ -95,7 +103,7 @@ function RunningChange({
 }) {
   const { phase, partitions } = change
   const details = commaList(
-    `${countText(partitions.done)} of ${amount(partitions.total, 'partition')} have finished this step`,
+    `${showCount(partitions.done)} of ${amount(partitions.total, 'partition')} have finished this step`,
     `${amount(change.rowsMoved, 'row')} moved (${showSize(change.bytesMoved)})`,
     `running for ${ageText(change.started, nowMs)}`
   )
@@ -133,7 +141,7 @@ function WorkProgress({
   const left =
     etaSeconds === null
       ? 'time left unknown'
-      : `about ${durationText(Math.max(1, etaSeconds))} left`
+      : `about ${roughDuration(Math.max(1, etaSeconds))} left`
   return (
     <>
       <progress value={fraction} max={1} aria-label={label} />

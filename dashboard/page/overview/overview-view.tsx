@@ -1,4 +1,4 @@
-import { asSentence, capitalized } from '../../../core/wording.ts'
+import { asSentence, capitalized, showCount } from '../../../core/wording.ts'
 import type { ClusterSnapshot } from '../../api-types.ts'
 import { Card, ScrollCard } from '../components/card.tsx'
 import { HistoryCard } from '../components/history-card.tsx'
@@ -6,7 +6,7 @@ import { DataLink } from '../components/links.tsx'
 import { Mark } from '../components/mark.tsx'
 import { DataTable, TableRow } from '../components/table.tsx'
 import { Note, WithCode } from '../components/text.tsx'
-import { ageText, countText } from '../format.ts'
+import { ageText } from '../format.ts'
 import type { Polling } from '../hooks/use-polled.ts'
 import type { ViewName } from '../hooks/use-route.ts'
 import { LoadCard } from '../load/load-card.tsx'
@@ -111,5 +111,5 @@ function HotKeysCard({ hotKeys }: { hotKeys: ClusterSnapshot['hotKeys'] }) {
 }
 
 function rateText(perSecond: number): string {
-  return perSecond > 0 && perSecond < 10 ? perSecond.toFixed(1) : countText(perSecond)
+  return perSecond > 0 && perSecond < 10 ? perSecond.toFixed(1) : showCount(perSecond)
 }

@@ -2,10 +2,11 @@
 
 import type { JSX } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
+import { showCount } from '../../../core/wording.ts'
 import type { CopyState } from '../../../server/status/schemas.ts'
 import type { ClusterSnapshot } from '../../api-types.ts'
 import { NodeLink } from '../components/links.tsx'
-import { ageText, countText } from '../format.ts'
+import { ageText } from '../format.ts'
 import { groupByHost } from '../host-groups.ts'
 
 /** The CSS classes of a cell with their labels, from the best to the worst. */
@@ -182,7 +183,7 @@ function Legend({ tiles }: { tiles: Tile[] }) {
           count > 0 && (
             <li>
               <span class={`swatch ${look}`} />
-              {label} <b>{countText(count)}</b>
+              {label} <b>{showCount(count)}</b>
             </li>
           )
         )

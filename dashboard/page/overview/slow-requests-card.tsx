@@ -1,9 +1,10 @@
+import { showCount } from '../../../core/wording.ts'
 import type { SlowRequestList } from '../../../server/status/schemas.ts'
 import { callNode } from '../api/call-node.ts'
 import { ScrollCard } from '../components/card.tsx'
 import { DataTable, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
-import { commaList, countText, nodesText, timeText } from '../format.ts'
+import { commaList, nodesText, timeText } from '../format.ts'
 import { type Polling, usePolled } from '../hooks/use-polled.ts'
 import { printableName } from '../printable-name.ts'
 
@@ -32,7 +33,7 @@ export function SlowRequestsCard({ polling }: { polling: Polling }) {
               commaList(...buckets.map(printableName)),
               token ?? '–',
               status,
-              `${countText(durationMs)} ms`,
+              `${showCount(durationMs)} ms`,
               waitedFor ?? '–'
             ]}
           />

@@ -2,13 +2,13 @@ import { useState } from 'preact/hooks'
 import type { RepairRunStatus } from '../../../client/gen/admin-types.ts'
 import { sleep } from '../../../client/sleep.ts'
 import { messageOf } from '../../../core/errors.ts'
-import { amount, capitalized, showSize } from '../../../core/wording.ts'
+import { amount, capitalized, showCount, showSize } from '../../../core/wording.ts'
 import { nodeClient } from '../api/call-node.ts'
 import { Card } from '../components/card.tsx'
 import { DataLink } from '../components/links.tsx'
 import { DataTable, TableRow } from '../components/table.tsx'
 import { Note, ViewError } from '../components/text.tsx'
-import { countText, timeText } from '../format.ts'
+import { timeText } from '../format.ts'
 import { MerkleTree } from './merkle-tree.tsx'
 import type { NodeSession } from './sessions-card.tsx'
 
@@ -135,7 +135,7 @@ function Descent({ summary, explanation }: { summary: string; explanation: Expla
           {treesLeftOut > 0 && (
             <Note>
               The list has {amount(trees.length, 'tree')}, and leaves out up to{' '}
-              {countText(treesLeftOut)} more whose roots differed.
+              {showCount(treesLeftOut)} more whose roots differed.
             </Note>
           )}
           <MerkleTree differing={tree} />
@@ -144,7 +144,7 @@ function Descent({ summary, explanation }: { summary: string; explanation: Expla
       <div class="columns">
         <DataTable head={['Hashes of all trees', 'Compared', 'Different']}>
           {levels.map(({ level, compared, different }) => (
-            <TableRow cells={[capitalized(level), countText(compared), countText(different)]} />
+            <TableRow cells={[capitalized(level), showCount(compared), showCount(different)]} />
           ))}
         </DataTable>
         {keysOfTree.length > 0 && (
@@ -189,5 +189,5 @@ function summaryOf(run: RepairRunStatus, explanation: Explanation): string {
 
 function findingsOf(work: RepairRunStatus | NodeSession, { everything }: Explanation): string {
   const cost = `${showSize(work.indexBytes + work.dataBytes)} in ${amount(work.roundTrips, 'round trip')}`
-  return `${amount(work.differences, 'difference')} among ${countText(work.keysCompared)} compared rows, with ${cost}. Sending them all would take about ${showSize(everything.bytes)}.`
+  return `${amount(work.differences, 'difference')} among ${showCount(work.keysCompared)} compared rows, with ${cost}. Sending them all would take about ${showSize(everything.bytes)}.`
 }

@@ -1,11 +1,10 @@
-import { asSentence, showSize } from '../../../core/wording.ts'
+import { asSentence, showCount, showSize } from '../../../core/wording.ts'
 import type { ClusterSnapshot, SessionsReport } from '../../api-types.ts'
 import { callMembers } from '../api/call-members.ts'
 import { Card } from '../components/card.tsx'
 import { NodeLink } from '../components/links.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
-import { countText } from '../format.ts'
 import { type Polling, usePolled } from '../hooks/use-polled.ts'
 import { DescentCard } from './descent-card.tsx'
 import { SessionsCard } from './sessions-card.tsx'
@@ -51,7 +50,7 @@ async function fetchSessions() {
 }
 
 function HealingCard({ snapshot: { nodes, summary } }: { snapshot: ClusterSnapshot }) {
-  const figure = (count: number | undefined) => (count === undefined ? '?' : countText(count))
+  const figure = (count: number | undefined) => (count === undefined ? '?' : showCount(count))
   const rows = nodes.map(({ id, hints, healing }) => (
     <TableRow
       key={id}
@@ -59,7 +58,7 @@ function HealingCard({ snapshot: { nodes, summary } }: { snapshot: ClusterSnapsh
         <NodeLink name={id} />,
         figure(healing?.readRepairs),
         hints?.count
-          ? `${countText(hints.count)} (${showSize(hints.bytes)})`
+          ? `${showCount(hints.count)} (${showSize(hints.bytes)})`
           : figure(hints?.count),
         figure(healing?.tombstonesUnproven),
         figure(healing?.tombstonesInGrace),

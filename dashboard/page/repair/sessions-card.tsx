@@ -1,10 +1,10 @@
-import { capitalized, showSize } from '../../../core/wording.ts'
+import { capitalized, showCount, showSize } from '../../../core/wording.ts'
 import type { SessionsReport } from '../../api-types.ts'
 import { Card } from '../components/card.tsx'
 import { OutcomeMark } from '../components/mark.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note, Notice } from '../components/text.tsx'
-import { ageText, countText } from '../format.ts'
+import { ageText } from '../format.ts'
 
 /** A session and the node that has initiated it. Only the latest session of a node that found differences has a descent. */
 export type NodeSession = SessionsReport['sessions'][number] &
@@ -46,12 +46,12 @@ export function SessionsCard({ sessions, failure, nowMs }: SessionsCardProps) {
           `${ageText(session.startedAt, nowMs)} ago`,
           capitalized(session.kind),
           <OutcomeMark outcome={session.outcome} />,
-          countText(session.keysCompared),
-          session.differences > 0 ? <b>{countText(session.differences)}</b> : 'none',
-          countText(session.rowsRead),
+          showCount(session.keysCompared),
+          session.differences > 0 ? <b>{showCount(session.differences)}</b> : 'none',
+          showCount(session.rowsRead),
           session.leavesCompared === 0
             ? '–'
-            : `${countText(session.leavesExplained)} of ${countText(session.leavesCompared)} leaf scans`,
+            : `${showCount(session.leavesExplained)} of ${showCount(session.leavesCompared)} leaf scans`,
           showSize(session.indexBytes + session.dataBytes)
         ]}
       />

@@ -1,13 +1,14 @@
 import { useState } from 'preact/hooks'
 import type { RingStatus } from '../../../client/gen/admin-types.ts'
 import { sumOf } from '../../../core/lists.ts'
+import { showCount } from '../../../core/wording.ts'
 import type { ClusterSnapshot } from '../../api-types.ts'
 import { nodeClient } from '../api/call-node.ts'
 import { Card } from '../components/card.tsx'
 import { NameInput } from '../components/name-input.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note, ViewError } from '../components/text.tsx'
-import { commaList, countText, percentText } from '../format.ts'
+import { commaList, percentText } from '../format.ts'
 import { usePolled } from '../hooks/use-polled.ts'
 import {
   colourAt,
@@ -197,8 +198,8 @@ function OwnersCard({ hosts, partitions, colours, chosenHost, onChoose }: Owners
         cells={[
           <NodeName name={name} colour={colours.get(nodes[0]?.id ?? '')} />,
           nodes[0]?.zone,
-          countText(count(owned)),
-          `${countText(count(held))} (${percentText(count(held) / partitions.length)})`
+          showCount(count(owned)),
+          `${showCount(count(held))} (${percentText(count(held) / partitions.length)})`
         ]}
       />
     )

@@ -1,5 +1,5 @@
 import type { RingStatus } from '../../../client/gen/admin-types.ts'
-import { countText } from '../format.ts'
+import { showCount } from '../../../core/wording.ts'
 
 /** The most arcs in a band that the eye can tell apart. */
 const arcsMax = 256
@@ -85,7 +85,7 @@ export function TokenRing({ partitions, colours, selected, token, onSelect }: To
           {selected}
         </text>
         <text class="ring-word" y={30}>
-          of {countText(count)}
+          of {showCount(count)}
         </text>
       </svg>
       <figcaption class="quiet">

@@ -52,7 +52,7 @@ test('remove --force stages with force and prints what may be lost', async (t) =
 test('plan shows totals, nodes, moves, dangers and the command that commits it', async (t) => {
   const { exitCode, stdout, writes } = await runNode(t, 'plan', { plan: [{ ...plan, warnings }] })
   assert.deepEqual([exitCode, writes], [0, []])
-  assert.match(stdout, /^plan: join n4\n.* 4000 rows \(8\.0 KiB\) move in about 2m 0s\n/)
+  assert.match(stdout, /^plan: join n4\n.* 4000 rows \(8\.0 KiB\) move in about 2 min\n/)
   assert.match(stdout, /\nn4 +a +0 -> 12 +4000 rows, 8\.0 KiB +- +1\.0 GiB\n/)
   assert.match(stdout, /\nn1 +n4 +12 +4000 +8\.0 KiB\n/)
   assert.match(stdout, /\nwarning: only 2 zones.*\n.*`anneal node commit --digest d1 --force`\n$/)
@@ -118,10 +118,10 @@ test('status shows the progress, what the change waits for, and the history', as
   assert.equal(exitCode, 0)
   assert.match(
     stdout,
-    /\nfilling: 3 of 12 partitions; 15 % overall, 1m 30s left, 1000 rows moved \(2\.0 KiB\)\n/
+    /\nfilling: 3 of 12 partitions; 15 % overall, 90 s left, 1000 rows moved \(2\.0 KiB\)\n/
   )
   assert.match(stdout, /\nwaiting for n4 in 9 partitions: n4 down/)
-  assert.match(stdout, /\n1 +2026-01-01T12:00:00Z +1m 5s +7 +cancelled +join n4\n/)
+  assert.match(stdout, /\n1 +2026-01-01T12:00:00Z +65 s +7 +cancelled +join n4\n/)
   assert.ok(!stdout.includes('\u001b'))
 })
 

@@ -118,7 +118,7 @@ test('repair shows a bar on a terminal, with rate and time left, and a summary a
   const node = await startNode(t, [half, {}])
   const { exitCode, stdout } = await run(['repair', '--node', node.url], { isInteractive: true })
   assert.equal(exitCode, 0)
-  assert.match(stdout, /\[#{8}\.{8}\] {2}50 % {2}1m 30s left {2}0 rows\/s {2}12 diff/)
+  assert.match(stdout, /\[#{8}\.{8}\] {2}50 % {2}90 s left {2}0 rows\/s {2}12 diff/)
   assert.match(stdout, /repair done: 16 of 16 pairs of replicas compared, 12 differences/)
   assert.match(
     stdout,
@@ -130,7 +130,7 @@ test('repair shows what a run does while it has found nothing', async (t) => {
   const reason = 'recomputing the trees with n2: 37 of 256'
   const node = await startNode(t, [{ ...running, progress: 0.07, differences: 0, reason }, {}])
   const { stdout } = await run(['repair', '--full', '--node', node.url], { isInteractive: true })
-  assert.match(stdout, /7 % {2}1m 30s left {2}recomputing the trees with n2: 37 of 256/)
+  assert.match(stdout, /7 % {2}90 s left {2}recomputing the trees with n2: 37 of 256/)
 })
 
 test('repair draws no bar with NO_COLOR or --json', async (t) => {
@@ -148,7 +148,7 @@ test('repair draws no bar with NO_COLOR or --json', async (t) => {
 test("the progress is the node's estimate, not the share of the partitions", () => {
   const run: RepairRunStatus = { ...finished, ...running, partitions: { done: 8, total: 16 } }
   const lineOf = (one: RepairRunStatus) => showRepairProgress(one, 0)
-  assert.match(lineOf({ ...run, progress: 0.125 }), /^ 12 % {2}1m 30s left/)
+  assert.match(lineOf({ ...run, progress: 0.125 }), /^ 12 % {2}90 s left/)
 })
 
 test('repair --watch prints progress on stderr', async (t) => {
@@ -175,7 +175,7 @@ test('repair pause, status and cancel', async (t) => {
   const status = await run(['repair', 'status', '--node', node.url])
   assert.match(
     status.stdout,
-    /^No replica is known to be out of sync; last verified 4\ds ago\.\n\nn1: background repair is running/
+    /^No replica is known to be out of sync; last verified 4\d s ago\.\n\nn1: background repair is running/
   )
   assert.match(status.stdout, /n2 +up +16 +1 +next round in 12 s/)
   assert.match(status.stdout, /n3 is down\\u\{1b\}\[2J/)
@@ -204,7 +204,7 @@ test('hints asks every member and names the unreachable ones', async (t) => {
   })
   const text = await run(['hints', '--node', node.url])
   assert.equal(text.exitCode, 3)
-  assert.match(text.stdout, /n1 +n3 +12 +4\.0 KiB +1m 5s/)
+  assert.match(text.stdout, /n1 +n3 +12 +4\.0 KiB +65 s/)
   assert.match(text.stdout, /n3 does not answer/)
   const json = await run(['hints', '--json', '--node', node.url])
   const { nodes } = JSON.parse(json.stdout)

@@ -23,7 +23,7 @@ test('status has one line for each host, and says once that a host is down', asy
     stdout,
     /: degraded, 3 hosts, 6 members, .*\nHost n3 is down\. Every key still has two/
   )
-  assert.match(stdout, /\nn1 +2 +ready +1m 1s +40 +4\.0 KiB /)
+  assert.match(stdout, /\nn1 +2 +ready +61 s +40 +4\.0 KiB /)
   assert.match(stdout, /\nn3 +0 of 2 +down /)
   assert.match(stdout, /\nproblem: host n3 is down\n {2}restart it if it has stopped or hangs, /)
   assert.doesNotMatch(stdout, /n\d\.\d/)
@@ -31,7 +31,7 @@ test('status has one line for each host, and says once that a host is down', asy
 
 test('status shows no number of keys for a host while one of its processes counts', async (t) => {
   const stdout = await status(t, { 'n1.2': { answer: { keys: { counts: [], live: [] } } } })
-  assert.match(stdout, /\nn1 +2 +ready +1m 1s +- +4\.0 KiB /)
+  assert.match(stdout, /\nn1 +2 +ready +61 s +- +4\.0 KiB /)
 })
 
 test('status names a process only if it differs from its host', async (t) => {

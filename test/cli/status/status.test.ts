@@ -53,9 +53,9 @@ test('status --all says what the health means, and lists the members and the his
     stdout,
     /^cluster c: healthy, 2 members, 1\.0\.0, feature level 1, ring e1\nAll data can be read and written\.\n/
   )
-  assert.match(stdout, /\nNo replica is known to be out of sync; last verified 4\ds ago\.\n/)
-  assert.match(stdout, /\nn1 +ready +1m 1s +20 +2\.0 KiB +0 +4\ds ago +127\.0\.0\.1:/)
-  assert.match(stdout, /\n1h 0m ago +backup +done +backup to \/b\\u\{1b\}\[2J\n/)
+  assert.match(stdout, /\nNo replica is known to be out of sync; last verified 4\d s ago\.\n/)
+  assert.match(stdout, /\nn1 +ready +61 s +20 +2\.0 KiB +0 +4\d s ago +127\.0\.0\.1:/)
+  assert.match(stdout, /\n60 min ago +backup +done +backup to \/b\\u\{1b\}\[2J\n/)
 })
 
 test('status and doctor say the same about two dead nodes, within one screen', async (t) => {
@@ -114,9 +114,9 @@ test('status shows a repair of another node, a change, and what waits', async (t
   )
   assert.match(
     stdout,
-    /running: incremental repair on n3 with n1 and n2: 25 %, 1m 30s left, 1,000 diff/
+    /running: incremental repair on n3 with n1 and n2: 25 %, 90 s left, 1,000 diff/
   )
-  assert.match(stdout, /running: join n4, filling: 3 of 12 partitions; 15 % overall, 1m 30s left, /)
+  assert.match(stdout, /running: join n4, filling: 3 of 12 partitions; 15 % overall, 90 s left, /)
   assert.match(stdout, /\nThe membership change is waiting for n3, which is busy\.\n/)
 })
 
