@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import type { AnnealClient } from '../../../client/index.ts'
+import { assertCluster, clusterIn } from './cluster-fixture.ts'
 import { assertContent, clientOf, fixtures, nodeIn, runBackup, valuesOf } from './fixture.ts'
 
 /** Unpacks some parts of a fixture, and starts a node beside them. */
@@ -46,6 +47,19 @@ for (const archive of await readdir(fixtures)) {
     await assert.rejects(reader.put('lww', 'café', 'coffee'), { code: 'forbidden' })
     await assertWritable(clientOf(node))
   })
+
+  if (String(execFileSync('tar', ['-tzf', join(fixtures, archive)])).includes('./cluster/')) {
+    test(`three nodes open the hints, the locks and the record of a restore in ${archive}`, async (t) => {
+      const folder = await mkdtemp(join(tmpdir(), 'anneal-fixture-'))
+      execFileSync('tar', ['-xzmf', join(fixtures, archive), '-C', folder])
+      const cluster = await clusterIn(folder)
+      t.after(async () => {
+        await cluster.stop()
+        await rm(folder, { recursive: true })
+      })
+      await assertCluster(cluster, folder)
+    })
+  }
 
   for (const backup of ['backup', 'encrypted-backup']) {
     test(`a new cluster restores ${backup}/ in ${archive}`, async (t) => {

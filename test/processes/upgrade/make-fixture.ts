@@ -1,5 +1,5 @@
 /**
- * `node test/processes/upgrade/make-fixture.ts`: saves a data directory and backups of the present version.
+ * `node test/processes/upgrade/make-fixture.ts`: saves data directories and backups of the present version.
  * Run it once for each release, when its stored forms are final.
  */
 
@@ -11,6 +11,7 @@ import { cp, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { version } from '../../../deploy/release/manifest.ts'
+import { clusterIn, writeCluster } from './cluster-fixture.ts'
 import { assertContent, clientOf, fixtures, nodeIn, runBackup, writeContent } from './fixture.ts'
 
 const archive = join(fixtures, `${version}.tar.gz`)
@@ -19,7 +20,11 @@ assert.ok(!existsSync(archive), `${archive} exists, and the fixture of a release
 const folder = await mkdtemp(join(tmpdir(), 'anneal-fixture-'))
 const saved = join(folder, 'saved')
 const node = await nodeIn(folder)
+const cluster = await clusterIn(saved)
 try {
+  await writeCluster(cluster, saved)
+  await rm(join(saved, 'first'), { recursive: true })
+
   await node.start()
   await writeContent(node)
   // The restart moves the content into a table of LevelDB. The token then stays in the write-ahead log.
@@ -41,6 +46,6 @@ try {
   execFileSync('tar', ['-czf', archive, '--exclude=LOG*', '--numeric-owner', '-C', saved, '.'])
   console.log(`saved ${archive}`)
 } finally {
-  await node.end('SIGKILL')
+  await Promise.all([node.end('SIGKILL'), cluster.killAll()])
   await rm(folder, { recursive: true })
 }
