@@ -4,17 +4,13 @@
  * docs/internals/membership.md#feature-levels.
  */
 export const latestFeatureLevel = 4
-/** This program writes the forms of this level at all times, so it shares no cluster with a program that is held below it. */
-export const oldestFeatureLevel = 2
+/** This program writes the forms of this level at all times, so `cluster.maxFeatureLevel` cannot be lower. */
+export const oldestFeatureLevel = 3
 
-/** From this level on, all members know the lease of a restore, and respect it. */
-export const restoreLeaseLevel = 3
-/** From this level on, a replica that is behind stores the watermarks that show it. */
-export const storedBehindLevel = 3
-/** From this level on, the answers of a listing bring small values, and may end early. */
-export const listedValuesLevel = 3
 /** From this level on, an intent may get its value after its lock, and that value may have any size and metadata. */
 export const fullIntentsLevel = 4
+/** From this level on, the record of a restore has a field for the unfinished restores. */
+export const unfinishedFieldLevel = 4
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
 export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {

@@ -13,8 +13,6 @@ export interface Destination {
   nowMs(): number
   /** Checks that a restore can begin on this node now. Errors: `not_ready`, `disk_full`. */
   checkReady(): void
-  /** Checks that no member can run a restore without the lease. Errors: `backup_failed`. */
-  checkLevel(): void
   /** Returns the generation of a bucket. A drop or a new type raises it. */
   generationOf(bucket: string): number
   /** Returns the cluster's time at which that generation began, or 0 for the first. */

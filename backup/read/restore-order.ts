@@ -64,8 +64,8 @@ const orderSchema = Type.Object({
       buckets: summarySchema.properties.buckets,
       /** Whether an earlier restore into this cluster is unfinished. */
       isRepeat: Type.Boolean(),
-      /** Whether a document may be written only after a read of all its replicas. Release 0.7.0 ignores this. */
-      needsAllReplicas: flag,
+      /** Whether a document may be written only after a read of all its replicas. */
+      needsAllReplicas: Type.Boolean(),
       comparesTrees: Type.Boolean()
     }),
     Type.Null()

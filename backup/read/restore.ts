@@ -60,7 +60,6 @@ export async function restoreBackup(
 ): Promise<void> {
   const restore = new Restore(context, cluster, request)
   if (request.dryRun) return restore.run()
-  cluster.destination.checkLevel()
   await cluster.lease.hold(() => restore.runAndForget())
 }
 

@@ -25,8 +25,8 @@ export interface RestoreProgress {
   readonly savedMs: number
   /** For each range, the cursor before which all keys are written. It is empty once the restore has succeeded or was cancelled. */
   readonly cursors: readonly number[]
-  /** The number of those keys. Null in a record of 0.6.0, which may be that of a cancelled restore. */
-  readonly keys: number | null
+  /** The number of those keys. */
+  readonly keys: number
   /** Each run passes these on to the next, whatever it restores. */
   readonly unfinished: readonly UnfinishedRestore[]
 }

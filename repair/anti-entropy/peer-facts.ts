@@ -187,15 +187,12 @@ export function encodeOffers(offers: readonly FactOffer[]) {
 
 function decodeOffers(offers: readonly Fact[]): FactOffer[] {
   let room = offeredPartitionsMax
-  // Release 0.4.0 also offers a kind that is no longer used.
-  return offers
-    .filter(({ kind }) => kind !== FactKind.REGIONS)
-    .map((offer) => {
-      const partitions = decodeRanges(offer.partitionRanges)
-      room -= partitions.length
-      checkMessage(room >= 0, 'the offers name too many partitions')
-      return { ...decodeId(offer), partitions }
-    })
+  return offers.map((offer) => {
+    const partitions = decodeRanges(offer.partitionRanges)
+    room -= partitions.length
+    checkMessage(room >= 0, 'the offers name too many partitions')
+    return { ...decodeId(offer), partitions }
+  })
 }
 
 const kinds = ['table', 'watermark', 'proofs', 'floor', 'doubt'] as const

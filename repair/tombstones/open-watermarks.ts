@@ -53,7 +53,6 @@ export async function openWatermarks(options: OpenOptions): Promise<Watermarks> 
     isRingUnknown,
     isChanging,
     isLiving: options.isLiving,
-    storesAhead: options.storesAhead,
     onInSync,
     onChange,
     flush: save

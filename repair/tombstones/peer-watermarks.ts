@@ -16,8 +16,6 @@ interface PeerWatermarksOptions {
   readonly isReplica: (partition: number) => boolean
   /** The other replicas of the partition, except those that an operator has declared dead. */
   readonly livingPeersOf: (partition: number) => readonly string[]
-  /** Whether the feature level allows the stored list `ahead`. */
-  readonly storesAhead: () => boolean
 }
 
 /**
@@ -94,7 +92,7 @@ export class PeerWatermarks {
    * up with it, so they would serve no reads and fill no replacement.
    */
   recheck(partition: number): void {
-    const { vectors, floor, isReplica, livingPeersOf, storesAhead } = this.#options
+    const { vectors, floor, isReplica, livingPeersOf } = this.#options
     const ahead = this.#ahead.get(partition)
     if (ahead === undefined) return
     const isOver =
@@ -106,7 +104,7 @@ export class PeerWatermarks {
       this.#ahead.delete(partition)
       this.#notAhead.delete(partition)
     }
-    vectors.set('ahead', partition, this.isBehind(partition) && storesAhead() ? ahead : null)
+    vectors.set('ahead', partition, this.isBehind(partition) ? ahead : null)
   }
 
   /**

@@ -13,8 +13,6 @@ export interface WatermarksOptions {
   readonly isChanging: () => boolean
   /** Whether no operator has declared the member dead. */
   readonly isLiving: (id: string) => boolean
-  /** Whether the feature level allows the stored list `ahead`. */
-  readonly storesAhead: () => boolean
   /** The region in which a member holds replicas. */
   readonly countedRegionOf: (id: string) => string
   /** Persists a change, after all rows staged so far. */

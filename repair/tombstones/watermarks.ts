@@ -42,7 +42,7 @@ export class Watermarks {
   readonly #deferredDamage = new Set<number>()
 
   constructor(options: WatermarksOptions) {
-    const { selfId, partitions, replicasOf, isChanging, onChange, isLiving, storesAhead } = options
+    const { selfId, partitions, replicasOf, isChanging, onChange, isLiving } = options
     this.#options = options
     const archives = new IncarnationArchives((archive) => onChange({ archive }))
     const reports = new KnownReports(archives, () => {
@@ -59,8 +59,7 @@ export class Watermarks {
       floor: (partition) => this.floor(partition),
       isReplica: (partition) => this.#isReplica(partition),
       livingPeersOf: (partition) =>
-        replicasOf(partition).filter((id) => id !== selfId && isLiving(id)),
-      storesAhead
+        replicasOf(partition).filter((id) => id !== selfId && isLiving(id))
     })
     this.lag = new WatermarkLag({ selfId, isChanging, reports, proofs, vectors })
   }

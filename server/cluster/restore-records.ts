@@ -1,9 +1,6 @@
 import type { LeaseRecord } from '../../backup/read/restore-lease.ts'
 import type { RestoreProgress } from '../../backup/read/shared-passes.ts'
-import {
-  type UnfinishedRestore,
-  unfinishedRestoresMax
-} from '../../backup/read/unfinished-restores.ts'
+import { unfinishedRestoresMax } from '../../backup/read/unfinished-restores.ts'
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { checkInput } from '../../core/errors.ts'
 import { kibi, metadataMembersMax } from '../../core/limits.ts'
@@ -12,28 +9,38 @@ import type { RecordKind } from './table/records.ts'
 
 const rangesMax = 4096
 
+export interface RestoreRecord extends RestoreProgress {
+  /** For 0.8.0 peers: they drop a field that they do not know, so the unfinished restores are packed into the name. */
+  readonly isPacked: boolean
+}
+
 /**
  * How far the latest restore has come. The record lies with the data and not in the target, which may be read-only.
  */
-export const restoreProgressKind: RecordKind<RestoreProgress> = {
+export const restoreProgressKind: RecordKind<RestoreRecord> = {
   name: 'restore-progress',
   recordsMax: 1,
   valueBytesMax: 40 * kibi,
   encode,
   decode(bytes) {
     const reader = new ByteReader(bytes)
-    const [startedMs, savedMs] = [reader.varint(), reader.varint()]
-    const [name = '', ...unfinished] = reader.string().split(' ')
-    checkInput(unfinished.length <= unfinishedRestoresMax, 'too many restores are unfinished')
+    const [startedMs, savedMs, name] = [reader.varint(), reader.varint(), reader.string()]
     const cursors = reader.list(() => reader.varint(), rangesMax)
-    return {
-      startedMs,
-      savedMs,
-      name,
-      cursors,
-      keys: reader.remaining > 0 ? reader.varint() : null,
-      unfinished: unfinished.map(parseUnfinished)
-    }
+    // A record of directory format 11 does not count its keys, and is never resumed.
+    const keys = reader.remaining > 0 ? reader.varint() : 0
+    const common = { startedMs, savedMs, cursors, keys }
+    if (reader.remaining === 0) return { ...common, ...unpack(name), isPacked: true }
+    const unfinished = reader.list(
+      () => ({
+        backup: reader.string(),
+        bucket: reader.string(),
+        source: reader.string(),
+        part: reader.string(),
+        sinceMs: reader.varint()
+      }),
+      unfinishedRestoresMax
+    )
+    return { ...common, name, unfinished, isPacked: false }
   },
   merge(a, b) {
     const order = a.startedMs - b.startedMs || a.savedMs - b.savedMs
@@ -41,30 +48,44 @@ export const restoreProgressKind: RecordKind<RestoreProgress> = {
   }
 }
 
-/** The unfinished restores follow the name in its string. Release 0.7.0 passes that on unchanged, but it would drop a new field. */
-function encode(progress: RestoreProgress): Uint8Array {
-  const { startedMs, savedMs, name, cursors, keys, unfinished } = progress
-  const texts = unfinished.map((one) => [one.backup, one.bucket, one.source, one.part, one.sinceMs])
+function encode(record: RestoreRecord): Uint8Array {
+  const { startedMs, savedMs, name, cursors, keys, unfinished, isPacked } = record
   const writer = new ByteWriter()
     .varint(startedMs)
     .varint(savedMs)
-    .string([name, ...texts.map((fields) => fields.join('/'))].join(' '))
+    .string(isPacked ? pack(record) : name)
     .varint(cursors.length)
   for (const cursor of cursors) writer.varint(cursor)
-  if (keys !== null) writer.varint(keys)
+  writer.varint(keys)
+  if (isPacked) return writer.finish()
+  writer.varint(unfinished.length)
+  for (const { backup, bucket, source, part, sinceMs } of unfinished)
+    writer.string(backup).string(bucket).string(source).string(part).varint(sinceMs)
   return writer.finish()
 }
 
-function parseUnfinished(text: string): UnfinishedRestore {
-  checkInput(
-    /^[\w-]+(\/\w*){3}\/(0|[1-9]\d{0,14})$/.test(text),
-    'an unfinished restore is malformed'
-  )
-  const [backup = '', bucket = '', source = '', part = '', sinceMs] = text.split('/')
-  return { backup, bucket, source, part, sinceMs: Number(sinceMs) }
+/** For 0.8.0 peers: writes the name that `unpack` reads. */
+function pack({ name, unfinished }: RestoreProgress): string {
+  const texts = unfinished.map((one) => [one.backup, one.bucket, one.source, one.part, one.sinceMs])
+  return [name, ...texts.map((fields) => fields.join('/'))].join(' ')
 }
 
-/** Each node's claim to the lease of restores, under the node's id. It is written only from `restoreLeaseLevel` on. */
+/** Migrates a record of directory format 12, in which the unfinished restores follow the name in its string. */
+function unpack(packed: string): Pick<RestoreProgress, 'name' | 'unfinished'> {
+  const [name = '', ...texts] = packed.split(' ')
+  checkInput(texts.length <= unfinishedRestoresMax, 'too many restores are unfinished')
+  const unfinished = texts.map((text) => {
+    checkInput(
+      /^[\w-]+(\/\w*){3}\/(0|[1-9]\d{0,14})$/.test(text),
+      'an unfinished restore is malformed'
+    )
+    const [backup = '', bucket = '', source = '', part = '', sinceMs] = text.split('/')
+    return { backup, bucket, source, part, sinceMs: Number(sinceMs) }
+  })
+  return { name, unfinished }
+}
+
+/** Each node's claim to the lease of restores, under the node's id. */
 export const restoreLeaseKind: RecordKind<LeaseRecord> = {
   name: 'restore-lease',
   recordsMax: metadataMembersMax,

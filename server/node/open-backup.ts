@@ -6,7 +6,6 @@ import type {
 } from '../../backup/create/cluster-source.ts'
 import { Envelope } from '../../backup/format/encryption.ts'
 import type { SavedProperties } from '../../backup/format/manifest.ts'
-import type { Job } from '../../backup/job.ts'
 import { Jobs } from '../../backup/jobs.ts'
 import type { KnownTargets } from '../../backup/known-targets.ts'
 import { LeafSource } from '../../backup/leaf-source.ts'
@@ -16,10 +15,11 @@ import type { Destination } from '../../backup/read/destination.ts'
 import type { RestoreMembers } from '../../backup/read/shared-passes.ts'
 import { SliceWorker, type SliceWorkerOptions } from '../../backup/read/slice-worker.ts'
 import { type BackupTimes, Schedule } from '../../backup/schedule.ts'
+import { ScheduledBackup } from '../../backup/scheduled-backup.ts'
 import { backupFailed } from '../../backup/target/target.ts'
 import { noBytes, toHex } from '../../core/bytes.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
-import { restoreLeaseLevel } from '../../core/feature-level.ts'
+import { unfinishedFieldLevel } from '../../core/feature-level.ts'
 import { findById, idsOf } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { names } from '../../core/wording.ts'
@@ -228,7 +228,8 @@ function restoreMembersOf({ ports, network }: BackupNeeds, own: SliceWorker): Re
     progress: () => restoreProgress.get(soleKey) ?? null,
     saveProgress(progress) {
       const savedMs = Math.max(progress.savedMs, (restoreProgress.get(soleKey)?.savedMs ?? 0) + 1)
-      return exchange(restoreProgress.put(soleKey, { ...progress, savedMs }))
+      const isPacked = cluster.featureLevel < unfinishedFieldLevel
+      return exchange(restoreProgress.put(soleKey, { ...progress, savedMs, isPacked }))
     }
   }
 }
@@ -236,13 +237,11 @@ function restoreMembersOf({ ports, network }: BackupNeeds, own: SliceWorker): Re
 function openSchedule({ ports, network, requests, lifecycle }: BackupNeeds, jobs: Jobs): Schedule {
   const { config, timers, log } = ports
   const { selfId, cluster, peers, clock } = network
-  const { target, keep, intervalMs, at, verify } = config.backup
-  let latest: Job | null = null
-  // A backup of a half-restored cluster would be the newest one, and lack keys.
-  network.restoreLeases.onChange(() => {
-    if (latest?.state === 'running' && jobs.isRestoring)
-      latest.cancel('a restore has begun, so the scheduled backup is repeated after it')
-  })
+  const { target, intervalMs, at } = config.backup
+  const hasKeys = async () =>
+    (await requests.bucketSizes({ from: noBytes, to: null }, () => false)).sizes.size > 0
+  const backup = new ScheduledBackup({ settings: config.backup, jobs, clock, log, hasKeys })
+  network.restoreLeases.onChange(() => backup.giveWayToRestore())
   return new Schedule({
     selfId,
     clock,
@@ -250,39 +249,7 @@ function openSchedule({ ports, network, requests, lifecycle }: BackupNeeds, jobs
     log,
     plan: target === null ? null : { intervalMs, at },
     canRun: () => lifecycle.isReady && clock.isAgreed,
-    async run() {
-      const hasKeys = async () =>
-        (await requests.bucketSizes({ from: noBytes, to: null }, () => false)).sizes.size > 0
-      // If the target cannot be read, the backup fails and says why.
-      if (await jobs.awaitsRestore(hasKeys).catch(() => false)) {
-        log.info(
-          {},
-          'the target has only backups of other clusters, so the scheduled backup waits until this cluster has keys and no restore is unfinished'
-        )
-        return false
-      }
-      if (jobs.isRestoring) {
-        log.info(
-          {},
-          'the scheduled backup waits until the restore has ended, or for an hour if it was interrupted'
-        )
-        return false
-      }
-      // The first attempt of an interval may save an incomplete backup of the readable keys. A retry must be complete.
-      const hasSaved = jobs.all.some(
-        (job) =>
-          job.action === 'create' &&
-          job.state === 'failed' &&
-          job.backup !== null &&
-          clock.now() - job.startedMs < intervalMs
-      )
-      latest = jobs.create({
-        verify,
-        allowIncomplete: !hasSaved,
-        ...(keep !== null && { keep })
-      })
-      return (await jobs.ended(latest)).state === 'done'
-    },
+    run: () => backup.run(),
     peers: () => idsOf(cluster.others),
     async ask(peer) {
       const outcome = await peers.ask(peer, 'small', { kind: 'askSchedule' }, exchangeTimeoutMs)
@@ -449,12 +416,6 @@ function destinationOf(needs: BackupNeeds): Destination {
     checkReady() {
       eras.checkTime()
       disk.checkRoom()
-    },
-    checkLevel() {
-      if (cluster.featureLevel >= restoreLeaseLevel) return
-      throw backupFailed(
-        `a restore needs feature level ${restoreLeaseLevel}, and the cluster is at level ${cluster.featureLevel}; nothing was restored. Finish the upgrade of all nodes, without cluster.maxFeatureLevel, or ask a node that still runs 0.6.0. \`anneal status\` names the nodes that hold the level back`
-      )
     },
     generationOf: (bucket) => cluster.generationOf(bucket).number,
     generationMsOf: (bucket) => cluster.bucketRecord(bucket).horizonMs ?? 0,

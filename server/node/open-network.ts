@@ -1,5 +1,4 @@
 import type { LeaseRecord } from '../../backup/read/restore-lease.ts'
-import type { RestoreProgress } from '../../backup/read/shared-passes.ts'
 import { idsOf, splitBy } from '../../core/lists.ts'
 import type { Timers } from '../../core/ports.ts'
 import type { Plain } from '../../core/protobuf.ts'
@@ -15,7 +14,11 @@ import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/data-directory.ts'
 import { Eras } from '../cluster/eras.ts'
 import { featureLevelMaxOf } from '../cluster/feature-level.ts'
-import { restoreLeaseKind, restoreProgressKind } from '../cluster/restore-records.ts'
+import {
+  type RestoreRecord,
+  restoreLeaseKind,
+  restoreProgressKind
+} from '../cluster/restore-records.ts'
 import type { Records } from '../cluster/table/records.ts'
 import { openTable } from '../cluster/table/table-rows.ts'
 import { describeReplication, replicationOf } from '../config/replicas-setting.ts'
@@ -43,7 +46,7 @@ export interface NodeNetwork {
   readonly eras: Eras
   /** When each node began its latest complete backup. */
   readonly backupTimes: Records<Plain<BackupTime>>
-  readonly restoreProgress: Records<RestoreProgress>
+  readonly restoreProgress: Records<RestoreRecord>
   readonly restoreLeases: Records<LeaseRecord>
   readonly directory: DataDirectory
   /** The memory that the requests of clients and peers share. */

@@ -1,4 +1,3 @@
-import { storedBehindLevel } from '../../core/feature-level.ts'
 import { mebi } from '../../core/limits.ts'
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck } from '../../repair/ingest/peer-check.ts'
@@ -130,7 +129,6 @@ function openNodeWatermarks(
     isRingUnknown,
     isChanging,
     isLiving: (id) => !cluster.newestLayout?.dead.includes(id),
-    storesAhead: () => cluster.featureLevel >= storedBehindLevel,
     countedRegionOf: (id) => cluster.ring.regionOf(id),
     replicasOf: (partition) => {
       const replicas = cluster.ring.replicas(partition)

@@ -37,11 +37,12 @@ import { checkClock } from './request-codec.ts'
  */
 export const spokenVersions = { protocolVersion: 18, featureLevelMax: latestFeatureLevel }
 
+/** The earliest release whose nodes can share a cluster with this one. */
+export const oldestPeerRelease = '0.8.0'
+
 export const handshakeTimeoutMs = 5000
 export const unknownProtocol =
-  'the peer does not speak this protocol: it is no Anneal node, or runs release 0.3.0 or earlier'
-const cannotShare = (peer: string, release: string, self: string) =>
-  `${peer} runs release ${release}, which cannot share a cluster with ${self}: upgrade all nodes to each release in turn. Or stop all nodes, and start them with the newest release`
+  'the peer does not speak this protocol: it is no Anneal node, or its release is too old'
 const nonceBytes = 16
 const seedsMax = 16
 const detailCharsMax = 500
@@ -246,6 +247,7 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
     ...self,
     clusterId,
     featureLevel: cluster.featureLevel,
+    // For 0.8.0 peers: they refuse a greeting without it.
     featureLevelMin: oldestFeatureLevel,
     seeds,
     nonce,
@@ -290,9 +292,11 @@ function refuseMismatch(
   const lower = peer.featureLevelMax < self.featureLevelMax ? peer : self
   const problem = featureLevelProblem(`node ${lower.nodeId}`, lower.featureLevelMax, level)
   if (problem !== null) return refuse('feature_level', problem)
-  if (peer.featureLevelMin < oldestFeatureLevel) {
-    const detail = cannotShare(`node ${peer.nodeId}`, peer.release, `node ${self.nodeId}`)
-    return refuse('feature_level', detail)
+  if (peer.release.localeCompare(oldestPeerRelease, 'en', { numeric: true }) < 0) {
+    const problem = `node ${peer.nodeId} runs release ${peer.release}, which cannot share a cluster with node ${self.nodeId}`
+    const advice =
+      'upgrade all nodes to each release in turn. Or stop all nodes, and start them with the newest release'
+    return refuse('protocol', `${problem}: ${advice}`)
   }
   return peer.nodeId === self.nodeId ? sameId(self.nodeId) : null
 }
@@ -342,11 +346,7 @@ function unexpected(step: HandshakeStep | null): HandshakeOutcome {
   if (step === null) return refuse('malformed', unknownProtocol)
   if (step.case !== 'refused') return refuse('malformed', `handshake: ${step.case} is out of order`)
   const code = refusalCodes.find((known) => known === step.value.code) ?? 'malformed'
-  // Release 0.6.0 refuses this node before it has named itself, and its reason would not help an operator.
-  const detail = step.value.detail.includes('does not bind its proof')
-    ? cannotShare('the peer', '0.6.0', 'this node')
-    : step.value.detail.slice(0, detailCharsMax)
-  return { kind: 'refused', code, detail, send: null }
+  return { kind: 'refused', code, detail: step.value.detail.slice(0, detailCharsMax), send: null }
 }
 
 function refuse(code: RefusalCode, detail: string): Refusal {

@@ -1,4 +1,3 @@
-import { oldestFeatureLevel } from '../../core/feature-level.ts'
 import { distinct, sumOf } from '../../core/lists.ts'
 import { PollTimers } from '../../core/poll-timers.ts'
 import type { Span } from '../../core/trace.ts'
@@ -361,9 +360,7 @@ export class Peers {
   get isolationReason(): string | null {
     const cluster = this.#cluster
     if (cluster.isMisplaced) return cluster.misplacedNotice
-    // Below the oldest level, a link to one node of this release says nothing about the members that refuse both.
-    const isHeldBack = cluster.featureLevel < oldestFeatureLevel && this.refusals.length > 0
-    if ((this.#linked.size > 0 && !isHeldBack) || cluster.others.length === 0) return null
+    if (this.#linked.size > 0 || cluster.others.length === 0) return null
     const reachesPeer = this.#mesh.discovery.links.some(({ isReady }) => isReady)
     if (this.#options.directory.isUnconfirmed && reachesPeer) return restoredNotice
     return this.refusals[0]?.detail ?? null

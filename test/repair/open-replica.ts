@@ -79,7 +79,6 @@ export async function openReplica(
   const watermarks = await openWatermarks({
     isChanging: () => false,
     isLiving: () => true,
-    storesAhead: () => true,
     isRingUnknown: () => false,
     selfId: 'n1',
     partitions: 1,

@@ -1,6 +1,5 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
-import { listedValuesLevel } from '../../../core/feature-level.ts'
 import { mebi } from '../../../core/limits.ts'
 import { distinct } from '../../../core/lists.ts'
 import { getOrCreate, increaseCount } from '../../../core/maps.ts'
@@ -227,7 +226,7 @@ export class ListingRound {
   }
 
   #poll(): void {
-    const { clock, timers, cluster } = this.#context
+    const { clock, timers } = this.#context
     const { deadline, latencies, trace } = this.#request
     const heard = this.#holders === 'unasked' ? null : new Set(this.#hints.keys())
     const shares = new Map<string, number>()
@@ -237,8 +236,7 @@ export class ListingRound {
       for (const id of replicas) if (isNeeded(id)) increaseCount(shares, id, size)
     }
     const all = this.#inOrder([...shares.keys()])
-    const asksFew = heard === null && cluster.featureLevel >= listedValuesLevel
-    const first = asksFew ? this.#fewest(all) : all
+    const first = heard === null ? this.#fewest(all) : all
     const awaited = new Set(heard === null ? this.#targetsByHolder().keys() : this.#pendingHolders)
     const poll: ListingPoll = { heard, awaited, answers: new Map(), pending: new Set() }
     let isOpen = true
@@ -343,10 +341,9 @@ export class ListingRound {
 
   /** Returns the request for a node that holds this share of the partitions. */
   #message(share: number, senders: readonly string[]): ListKeysRequest {
-    const { clock, cluster } = this.#context
+    const { clock } = this.#context
     const { range, withDead, withDetails = false, limit, deadline, valueMemory } = this.#request
-    const isCurrent = cluster.featureLevel >= listedValuesLevel
-    const wantsValues = isCurrent && valueMemory !== undefined
+    const wantsValues = valueMemory !== undefined
     return {
       kind: 'listKeys',
       bucket: range.bucket,
@@ -358,10 +355,10 @@ export class ListingRound {
       hintsFor: [],
       withDead,
       withDetails,
-      senders: wantsValues || (isCurrent && withDetails) ? senders : [],
+      senders: wantsValues || withDetails ? senders : [],
       objectBytes: wantsValues ? Math.ceil(share * roundObjectBytesMax) : 0,
       // The rest of the time is for the waits in the queues, and for the keys that must be read.
-      workMs: isCurrent ? Math.ceil(deadline.leftMs / 4) : 0
+      workMs: Math.ceil(deadline.leftMs / 4)
     }
   }
 

@@ -1,5 +1,4 @@
 import { compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
-import { listedValuesLevel } from '../../../core/feature-level.ts'
 import { kibi, listLimitMax, messageBytesMax, sliceRowsMax } from '../../../core/limits.ts'
 import { replicaGroupsOf } from '../../../ring/replica-groups.ts'
 import { allPartitions } from '../../../ring/ring.ts'
@@ -66,13 +65,12 @@ export async function scanLocal(
   const markBefore = (partition: number) =>
     before?.[partition] ?? Number(ring.holds(partition, selfId))
   const rows = await listRows(context, request, { range, limit, peer, serves: markBefore })
-  const isShort = cluster.featureLevel >= listedValuesLevel
   const whole = { kind: 'keysListed', ...rows, served: noBytes, servesAll: true } as const
-  if (isShort && before === null && isSound()) return whole
+  if (before === null && isSound()) return whole
   // A partition may have been found to be behind during the scan.
   const served = Uint8Array.from(allPartitions(ring), (one) => markOf(one) && markBefore(one))
   const isWhole = served.every((mark, one) => mark === 1 || !ring.replicas(one).includes(selfId))
-  return isShort && isWhole ? whole : { ...whole, served, servesAll: false }
+  return isWhole ? whole : { ...whole, served, servesAll: false }
 }
 
 /** Orders keys in the direction of a range. */

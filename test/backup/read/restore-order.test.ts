@@ -4,12 +4,12 @@ import { test } from 'node:test'
 import { parseRestoreOrder } from '../../../backup/read/restore-order.ts'
 import { DecodeError } from '../../../core/errors.ts'
 
-/** The orders that release 0.6.0 has sent in both passes of two restores, one on each line. */
-const orders = readFileSync(new URL('testdata/orders-of-0.6.0.jsonl', import.meta.url), 'utf8')
+/** The orders of both passes of two restores, one on each line. */
+const orders = readFileSync(new URL('testdata/orders.jsonl', import.meta.url), 'utf8')
   .trim()
   .split('\n')
 
-test('a member accepts the orders of 0.6.0', () => {
+test('a member accepts the orders of both passes', () => {
   assert.equal(orders.length, 4)
   for (const json of orders)
     assert.deepEqual(parseRestoreOrder(Buffer.from(json)), JSON.parse(json))

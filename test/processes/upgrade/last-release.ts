@@ -12,7 +12,7 @@ export const earlierReleases = [
   {
     name: '0.3.0',
     commit: '4960b06dce4a44b59690a0414228385fdbd09f99',
-    reason: /runs release 0\.3\.0 or earlier/
+    reason: /its release is too old/
   },
   {
     name: '0.4.0',
@@ -27,7 +27,13 @@ export const earlierReleases = [
   {
     name: '0.6.0',
     commit: '59a15a866046a7ffe32a56020aa5bcf653407fb9',
-    reason: /runs release 0\.6\.0, which cannot share a cluster .* each release in turn/
+    // The node that is dialed first gives its reason.
+    reason: /runs release 0\.6\.0, which cannot share a cluster|does not bind its proof/
+  },
+  {
+    name: '0.7.0',
+    commit: '3c487b3db1a1607b03c997a66e2912725c4e5e21',
+    reason: /runs release 0\.7\.0, which cannot share a cluster .* each release in turn/
   }
 ]
 

@@ -60,68 +60,21 @@ test('a cluster is upgraded to the next release under load, and loses nothing', 
 })
 
 const skip = lacksReleases()
-const commitOfRelease070 = '3c487b3db1a1607b03c997a66e2912725c4e5e21'
 
 const isAtLevel = async (node: ServerProcess, level: number) =>
   (await clientOf(node).status()).overview?.featureLevel === level
 
-test(`a cluster of ${lastRelease.name} at level ${oldestFeatureLevel} is upgraded under load, and its level rises`, {
+test(`a cluster of ${lastRelease.name} that was held below level ${oldestFeatureLevel} is upgraded under load, and its level rises`, {
   skip
 }, async (t) => {
-  const env = { ANNEAL_CLUSTER__MAX_FEATURE_LEVEL: `${oldestFeatureLevel}` }
+  const env = { ANNEAL_CLUSTER__MAX_FEATURE_LEVEL: `${oldestFeatureLevel - 1}` }
   const cluster = await start(t, await buildRelease(lastRelease.commit, temporaryTarget(t)), env)
-  assert.ok(await isAtLevel(cluster.node(1), oldestFeatureLevel))
+  assert.ok(await isAtLevel(cluster.node(1), oldestFeatureLevel - 1))
   // The nodes that have not been restarted still hold the level.
   env.ANNEAL_CLUSTER__MAX_FEATURE_LEVEL = `${latestFeatureLevel}`
   await upgradeUnderLoad(cluster, program)
   for (const node of cluster.nodes)
     await node.until('at the new level', () => isAtLevel(node, latestFeatureLevel))
-})
-
-test('a node that meets a cluster held at level 1 leaves it there, and its advice works', {
-  skip
-}, async (t) => {
-  const { commit, reason } = earlierReleases.find(({ name }) => name === '0.6.0') ?? assert.fail()
-  const oldProgram = await buildRelease(commit, temporaryTarget(t))
-  const betweenProgram = await buildRelease(commitOfRelease070, temporaryTarget(t))
-  const lastProgram = await buildRelease(lastRelease.commit, temporaryTarget(t))
-  const env = { ANNEAL_CLUSTER__MAX_FEATURE_LEVEL: '1' }
-  const cluster = await ClusterProcess.start({ program: oldProgram, spares: 1, env })
-  env.ANNEAL_CLUSTER__MAX_FEATURE_LEVEL = '2'
-  t.after(() => cluster.stop())
-  await createBuckets(cluster)
-  const [n1, n2, n3] = [cluster.node(1), cluster.node(2), cluster.node(3)]
-  const client = new AnnealClient({ nodes: [n1.url], ringAware: false })
-  const restart = async (node: ServerProcess, next: string) => {
-    assert.equal(await node.end('SIGTERM'), 0, node.lastLines())
-    node.program = next
-    await node.start()
-  }
-  await restart(n2, oldProgram)
-  assert.equal(await n3.end('SIGTERM'), 0, n3.lastLines())
-  n3.program = program
-  n3.spawn()
-  assert.match(JSON.stringify(await n3.logged(/peer refused/)), reason)
-  await client.put('consistent', 'k', 'v')
-  assert.ok(await isAtLevel(n1, 1))
-  const n4 = cluster.add()
-  n4.program = program
-  n4.spawn()
-  await n4.logged(/^serving$/)
-  await n4.until('in the cluster', async () =>
-    (await fetch(`${n4.url}/livez`)).headers.has('x-cluster-id')
-  )
-  for (const node of [n3, n4]) {
-    const checks = await (await fetch(`${node.url}/readyz`)).text()
-    assert.match(checks, RegExp(`${reason.source}.*not ready`, 's'))
-  }
-
-  for (const node of [n4, n3, n1]) await restart(node, oldProgram)
-  await n1.until('at level 2', () => isAtLevel(n1, 2))
-  for (const next of [betweenProgram, lastProgram])
-    for (const node of [n1, n2, n3, n4]) await restart(node, next)
-  await restart(n3, program)
-  await assertRepairs(n3)
 })
 
 for (const { name, commit, reason } of earlierReleases) {
@@ -170,10 +123,10 @@ for (const { name, commit, reason } of earlierReleases) {
       node.program = oldProgram
       await assert.rejects(
         node.start(),
-        /has format \d+, and this release reads|follows only level [12]/
+        /has format \d+, and this release reads|follows only level [123]/
       )
-      // These two releases have the present format of backups.
-      if (name === '0.5.0' || name === '0.6.0') return
+      // The later releases have the present format of backups.
+      if (name !== '0.3.0' && name !== '0.4.0') return
       empty.program = oldProgram
       await empty.start()
       await assert.rejects(runBackup(empty, 'restore', target), /a release with another format/)

@@ -60,13 +60,6 @@ describe('a fact that the peer offers', () => {
     assert.deepEqual(facts.watermarks, [offer('floor', [0])])
   })
 
-  test('may have the statements of release 0.4.0, which are ignored', () => {
-    const facts = new PeerFacts(new MemoryReplica())
-    const offers = [{ ...fact(1), kind: FactKind.REGIONS, partitionRanges: [0, 1] }]
-    facts.opened(create(RootsRequestSchema, { offers }), 0)
-    assert.deepEqual(facts.watermarks, [])
-  })
-
   test('is rejected if the offers name more partitions than any cluster has', () => {
     const offers = [1, 2, 3].map((n) => ({ ...fact(n), partitionRanges: [0, 65_536] }))
     const facts = new PeerFacts(new MemoryReplica())

@@ -61,7 +61,6 @@ test('a node neither accepts nor proves an archive until it has all of it', (t) 
   const replicasOf = () => ['n1', 'n2']
   const watermarks = new Watermarks({
     isLiving: () => true,
-    storesAhead: () => true,
     isChanging: () => false,
     isRingUnknown: () => false,
     selfId: 'n1',

@@ -22,7 +22,6 @@ function openNode(selfId: string, peer: () => Node, monotonic = () => 0): Node {
   const asked: Body<'report'>[] = []
   const watermarks = new Watermarks({
     isLiving: () => true,
-    storesAhead: () => true,
     isChanging: () => false,
     isRingUnknown: () => false,
     selfId,

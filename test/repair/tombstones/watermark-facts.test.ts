@@ -20,7 +20,6 @@ const tableOf = (upTo: number): ReportTable =>
 function node(selfId: string) {
   const watermarks = new Watermarks({
     isLiving: () => true,
-    storesAhead: () => true,
     isChanging: () => false,
     isRingUnknown: () => false,
     selfId,

@@ -35,7 +35,6 @@ function open(selfId: string, replicas: readonly string[] = ['n1', 'n2', 'n3']) 
   const level: number[] = []
   const watermarks = new Watermarks({
     isLiving: () => true,
-    storesAhead: () => true,
     isChanging: () => false,
     isRingUnknown: () => false,
     selfId,
@@ -169,7 +168,6 @@ describe('a watermark', () => {
     const replicasOf = () => ['n1', 'n2', 'n3']
     const watermarks = new Watermarks({
       isLiving: () => true,
-      storesAhead: () => true,
       isChanging: () => false,
       isRingUnknown: () => false,
       selfId: 'n1',

@@ -12,10 +12,12 @@ import {
   type Greeting,
   type HandshakeOutcome,
   hasOtherSecret,
+  oldestPeerRelease,
   spokenVersions
 } from '../../../server/peers/handshake.ts'
 import { systemRandom } from '../../../server/process/system-ports.ts'
 import { lawRuns } from '../../core/law-runs.ts'
+import { lastRelease } from '../../processes/upgrade/last-release.ts'
 import { withoutData } from '../../simulator/fuzz/handshake-targets.ts'
 import { ownCluster } from './own-cluster.ts'
 
@@ -34,7 +36,7 @@ function node(
       partitions: 256,
       replicas: 'replication.n 3',
       nodeId,
-      release: `0.${byte}.0`,
+      release: `1.${byte}.0`,
       process: Buffer.alloc(16, byte),
       peerAddress: `${nodeId}:9801`
     },
@@ -91,32 +93,23 @@ describe('nodes of different releases', () => {
     )
   })
 
-  test('refuse a node of a release before 0.7.0, and say what to do', () => {
+  test('refuse a node of a release before the last one, and say what to do', () => {
+    assert.equal(oldestPeerRelease, lastRelease.name)
     const id = '1'.repeat(32)
     const outcomeWith = (own: OwnCluster, greeting: Partial<Greeting>) => {
       const dialer = new DialerHandshake(node('old', 1, spokenVersions))
-      Object.assign(dialer.greeting, { featureLevelMin: 0, featureLevel: 1, ...greeting })
+      Object.assign(dialer.greeting, greeting)
       const acceptor = new AcceptorHandshake({ ...node('new', 2, spokenVersions), cluster: own })
       const outcome = acceptor.receive(dialer.start())
       return outcome.kind === 'refused' ? outcome.detail : outcome.kind
     }
-    const advice = /node old runs release 0\.1\.0, .* upgrade all nodes to each release in turn/
-    for (const own of [ownCluster(id), ownCluster(null), { ...ownCluster(id), featureLevel: 2 }]) {
-      assert.match(outcomeWith(own, { clusterId: id }), advice)
-      assert.match(outcomeWith(own, { clusterId: id, featureLevel: 2 }), advice)
-      assert.match(outcomeWith(own, {}), advice, 'an empty node')
-      assert.equal(outcomeWith(own, { clusterId: id, featureLevelMin: 2 }), 'continue')
+    const advice = /node old runs release 0\.7\.0, .* upgrade all nodes to each release in turn/
+    for (const own of [ownCluster(id), ownCluster(null)]) {
+      assert.match(outcomeWith(own, { clusterId: id, release: '0.7.0' }), advice)
+      assert.match(outcomeWith(own, { release: '0.7.0' }), advice, 'an empty node')
+      for (const release of [lastRelease.name, '0.100.0'])
+        assert.equal(outcomeWith(own, { clusterId: id, release }), 'continue')
     }
-  })
-
-  test('say the same if 0.6.0 is the first to refuse', () => {
-    const detail =
-      'node new does not bind its proof to the connection, which only feature level 1 allows: run the release of the other members'
-    const outcome = new DialerHandshake(node('new', 2, spokenVersions)).receive(
-      encodeHandshake({ case: 'refused', value: { code: 'feature_level', detail } })
-    )
-    assert.ok(outcome.kind === 'refused')
-    assert.match(outcome.detail, /runs release 0\.6\.0, .* each release in turn/)
   })
 
   test('that refuse each other say which of them has to be upgraded', () => {
@@ -125,8 +118,8 @@ describe('nodes of different releases', () => {
     for (const { dialer, acceptor } of [meet(old, latest), meet(latest, old)]) {
       assert.ok(dialer.kind === 'refused' && acceptor.kind === 'refused')
       assert.equal(dialer.detail, acceptor.detail)
-      assert.match(dialer.detail, /node n1 of release 0\.1\.0 speaks version 2 /)
-      assert.match(dialer.detail, /node n2 of release 0\.9\.0 speaks version 5 /)
+      assert.match(dialer.detail, /node n1 of release 1\.1\.0 speaks version 2 /)
+      assert.match(dialer.detail, /node n2 of release 1\.9\.0 speaks version 5 /)
       assert.match(dialer.detail, /: upgrade node n1$/)
     }
   })
@@ -250,7 +243,7 @@ describe('a recorded greeting of another version of the protocol is refused', ()
       '0a4e08031206616e6e65616c18800222036f6c642a05302e312e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e2033'
     assert.equal(
       refusalOf(hello),
-      'node old of release 0.1.0 speaks version 3 of the peer protocol, and the node that it dialed does not: run the same release on both'
+      'node old of release 1.1.0 speaks version 3 of the peer protocol, and the node that it dialed does not: run the same release on both'
     )
   })
 })

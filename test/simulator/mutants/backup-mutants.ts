@@ -300,14 +300,5 @@ export const backupMutants: readonly Mutant[] = [
         replace: ''
       }
     ]
-  },
-  {
-    name: 'restore-ignores-the-level',
-    rule: 'A restore waits until all members know the lease.',
-    caughtBy: ['script'],
-    script: 'a cluster that may have a member without the lease refuses a restore',
-    edits: [
-      { file: 'backup/read/restore.ts', find: 'cluster.destination.checkLevel()', replace: '' }
-    ]
   }
 ]

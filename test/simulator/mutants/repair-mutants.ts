@@ -341,7 +341,9 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'A replica stays behind after a restart.',
     caughtBy: ['script'],
     script: 'an old disk stays behind while the intact one is only down',
-    edits: [{ file: peerWatermarks, find: '&& storesAhead()', replace: '&& false' }]
+    edits: [
+      { file: peerWatermarks, find: 'this.isBehind(partition) ? ahead : null', replace: 'null' }
+    ]
   },
   {
     name: 'repair-overwrites',

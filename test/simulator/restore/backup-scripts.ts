@@ -467,19 +467,5 @@ export const backupScripts = {
       assert.match((await restores.run('A')).notes.join(), /has left its share/)
       await restores.expect(savedValue)
     }
-  ),
-
-  'a cluster that may have a member without the lease refuses a restore': script(
-    'lww',
-    async (restores, stage) => {
-      await restores.ends(
-        restores.start('A'),
-        'failed',
-        /needs feature level 3.*Finish the upgrade/
-      )
-      await restores.run('A', { dryRun: true })
-      assert.equal(stage.node('A').restoreLeases.size + stage.node('A').restoreProgress.size, 0)
-    },
-    { settings: ['cluster.maxFeatureLevel=2'] }
   )
 } satisfies Record<string, Script>

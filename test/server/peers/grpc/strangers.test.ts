@@ -133,7 +133,7 @@ test('a gRPC server of another protocol is named as such', async (t) => {
   const connection = createGrpcTransport({ tls: null }).dial(`127.0.0.1:${port}`, 'small', events)
   await connection.send(Buffer.of(1))
   assert.equal(await connection.receive(), null)
-  assert.match(await refusal.promise, /release 0.3.0 or earlier/)
+  assert.match(await refusal.promise, /its release is too old/)
 })
 
 test('connections without the secret neither keep a peer out nor displace one', async (t) => {

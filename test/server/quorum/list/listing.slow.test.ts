@@ -295,30 +295,24 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('brings only the small values on which the quorum agrees, and none below feature level 3', async () => {
-    for (const [level, expected] of [
-      [3, ['agreed']],
-      [2, []]
-    ] as const) {
-      const all = [...settings, `cluster.maxFeatureLevel=${level}`]
-      const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings: all })
-      assert.equal(await cluster.start(), true)
-      await write(cluster, ['agreed', 'differs'])
-      await lose(cluster, 1, ['differs'])
-      const large = {
-        contentType: 'text/plain',
-        meta: [],
-        w: 'all',
-        value: Buffer.alloc(5000)
-      } as const
-      await cluster.settle(cluster.nodeAt(0).data.put('bucket', 'large', large))
-      const query = { values: true, r: 'all' } as const
-      const { keys, brought = new Map() } = await cluster.settle(
-        listPage(cluster.nodeAt(0), 'bucket', query)
-      )
-      assert.deepEqual([keys, [...brought.keys()]], [['agreed', 'differs', 'large'], expected])
-      await stop(cluster)
-    }
+  it('brings only the small values on which the quorum agrees', async () => {
+    const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
+    assert.equal(await cluster.start(), true)
+    await write(cluster, ['agreed', 'differs'])
+    await lose(cluster, 1, ['differs'])
+    const large = {
+      contentType: 'text/plain',
+      meta: [],
+      w: 'all',
+      value: Buffer.alloc(5000)
+    } as const
+    await cluster.settle(cluster.nodeAt(0).data.put('bucket', 'large', large))
+    const query = { values: true, r: 'all' } as const
+    const { keys, brought = new Map() } = await cluster.settle(
+      listPage(cluster.nodeAt(0), 'bucket', query)
+    )
+    assert.deepEqual([keys, [...brought.keys()]], [['agreed', 'differs', 'large'], ['agreed']])
+    await stop(cluster)
   })
 
   it('returns a short page if the replicas cannot scan the whole in time', async (t) => {

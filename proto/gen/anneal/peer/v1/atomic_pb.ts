@@ -150,7 +150,7 @@ export type TransactRequest_Part = Message<"anneal.peer.v1.TransactRequest.Part"
   ttlMs: number;
 
   /**
-   * The value keeps the expiry of the value that `if_match` names. Release 0.8.0 ignores this, and applies `ttl_ms`.
+   * The value keeps the expiry of the value that `if_match` names. For 0.8.0 peers: they ignore this, and apply `ttl_ms`.
    *
    * @generated from field: bool keeps_expiry = 9;
    */

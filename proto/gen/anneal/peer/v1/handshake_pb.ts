@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/handshake.proto.
  */
 export const file_anneal_peer_v1_handshake: GenFile = /*@__PURE__*/
-  fileDesc("Ch5hbm5lYWwvcGVlci92MS9oYW5kc2hha2UucHJvdG8SDmFubmVhbC5wZWVyLnYxIukBCglIYW5kc2hha2USJgoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsb0gAEioKB3dlbGNvbWUYAiABKAsyFy5hbm5lYWwucGVlci52MS5XZWxjb21lSAASJgoFcHJvb2YYAyABKAsyFS5hbm5lYWwucGVlci52MS5Qcm9vZkgAEiwKCGFjY2VwdGVkGAQgASgLMhguYW5uZWFsLnBlZXIudjEuQWNjZXB0ZWRIABIqCgdyZWZ1c2VkGAUgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVmdXNlZEgAQgYKBHN0ZXAi+wIKBUhlbGxvEhgKEHByb3RvY29sX3ZlcnNpb24YASABKA0SFAoMY2x1c3Rlcl9uYW1lGAIgASgJEhIKCnBhcnRpdGlvbnMYAyABKA0SDwoHbm9kZV9pZBgEIAEoCRIPCgdyZWxlYXNlGAUgASgJEg0KBW5vbmNlGAYgASgMEg8KB3Byb2Nlc3MYByABKAwSEAoIcmVwbGljYXMYCCABKAkSEgoKY2x1c3Rlcl9pZBgLIAEoCRIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFQoNZmVhdHVyZV9sZXZlbBgPIAEoDRIZChFmZWF0dXJlX2xldmVsX21heBgQIAEoDRIPCgdpc19idWxrGBEgASgIEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMEhMKC2JpbmRzX3Byb29mGD0gASgIEhYKDmRpYWxlZF9hZGRyZXNzGD4gASgJEhkKEWZlYXR1cmVfbGV2ZWxfbWluGD8gASgNIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJMlEKDkF1dGhlbnRpY2F0aW9uEj8KBVNoYWtlEhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlGhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlKAFiBnByb3RvMw");
+  fileDesc("Ch5hbm5lYWwvcGVlci92MS9oYW5kc2hha2UucHJvdG8SDmFubmVhbC5wZWVyLnYxIukBCglIYW5kc2hha2USJgoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsb0gAEioKB3dlbGNvbWUYAiABKAsyFy5hbm5lYWwucGVlci52MS5XZWxjb21lSAASJgoFcHJvb2YYAyABKAsyFS5hbm5lYWwucGVlci52MS5Qcm9vZkgAEiwKCGFjY2VwdGVkGAQgASgLMhguYW5uZWFsLnBlZXIudjEuQWNjZXB0ZWRIABIqCgdyZWZ1c2VkGAUgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVmdXNlZEgAQgYKBHN0ZXAi7AIKBUhlbGxvEhgKEHByb3RvY29sX3ZlcnNpb24YASABKA0SFAoMY2x1c3Rlcl9uYW1lGAIgASgJEhIKCnBhcnRpdGlvbnMYAyABKA0SDwoHbm9kZV9pZBgEIAEoCRIPCgdyZWxlYXNlGAUgASgJEg0KBW5vbmNlGAYgASgMEg8KB3Byb2Nlc3MYByABKAwSEAoIcmVwbGljYXMYCCABKAkSEgoKY2x1c3Rlcl9pZBgLIAEoCRIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFQoNZmVhdHVyZV9sZXZlbBgPIAEoDRIZChFmZWF0dXJlX2xldmVsX21heBgQIAEoDRIPCgdpc19idWxrGBEgASgIEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMEhYKDmRpYWxlZF9hZGRyZXNzGD4gASgJEhkKEWZlYXR1cmVfbGV2ZWxfbWluGD8gASgNSgQIPRA+Ij4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJMlEKDkF1dGhlbnRpY2F0aW9uEj8KBVNoYWtlEhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlGhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlKAFiBnByb3RvMw");
 
 /**
  * The steps are Hello, Welcome, Proof, Accepted; or Refused at any step, from either side. Each has at most 16 KiB.
@@ -63,7 +63,7 @@ export const HandshakeSchema: GenMessage<Handshake> = /*@__PURE__*/
 
 /**
  * Each side proves that it knows the secret by a hash over both encoded Hellos. New fields must therefore have higher
- * numbers, and no field may be removed. Both proofs also cover the channel binding of TLS (RFC 9266), which is empty
+ * numbers, and no field that the last release sends may be removed. Both proofs also cover the channel binding of TLS (RFC 9266), which is empty
  * without TLS.
  *
  * @generated from message anneal.peer.v1.Hello
@@ -92,7 +92,7 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
   nodeId: string;
 
   /**
-   * The software release, for operators.
+   * The software release. A node refuses the releases before `oldestPeerRelease`.
    *
    * @generated from field: string release = 5;
    */
@@ -170,13 +170,6 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
   secretDigests: Uint8Array[];
 
   /**
-   * No node reads this, and only 0.6.0 and 0.7.0 send it. Without the field, their Hello would be encoded in another order.
-   *
-   * @generated from field: bool binds_proof = 61;
-   */
-  bindsProof: boolean;
-
-  /**
    * From the dialer: the address that it has dialed.
    *
    * @generated from field: string dialed_address = 62;
@@ -184,8 +177,7 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
   dialedAddress: string;
 
   /**
-   * The level whose forms the sender writes even if its cluster has not reached it. Releases before 0.7.0 send none, and
-   * are refused.
+   * The level whose forms the sender writes even if its cluster has not reached it.
    *
    * @generated from field: uint32 feature_level_min = 63;
    */

@@ -89,7 +89,7 @@ export type Propose = Message<"anneal.peer.v1.Propose"> & {
 
   /**
    * The receiver declines the command if it arrives after this time on its monotonic clock, because the client may have left.
-   * 0 means no limit. Release 0.7.0 ignores the field.
+   * 0 means no limit.
    *
    * @generated from field: double arrive_by_ms = 11;
    */
