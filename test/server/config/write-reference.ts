@@ -1,7 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { commandReference } from '../../cli/reference.ts'
-import { adminFieldTables } from '../http/admin-reference.ts'
 import { publishedSchema, replaceSection, settingsTable } from './reference.ts'
 
 const folder = join(import.meta.dirname, '../../../docs/reference')
@@ -9,11 +8,7 @@ const folder = join(import.meta.dirname, '../../../docs/reference')
 /** The generated reference files, by path, as they should be now. */
 export async function referenceFiles(): Promise<ReadonlyMap<string, string>> {
   const page = (name: string): string => readFileSync(join(folder, name), 'utf8')
-  let adminFields = page('admin-fields.md')
-  for (const [section, table] of adminFieldTables())
-    adminFields = replaceSection(adminFields, section, table)
   return new Map([
-    [join(folder, 'admin-fields.md'), adminFields],
     [join(folder, 'configuration.schema.json'), publishedSchema()],
     [
       join(folder, 'configuration.md'),
