@@ -78,18 +78,18 @@ export const scenes: readonly Scene[] = [
   },
   { page: backUp, command: 'allow_backups n1 && install', before: lose('$(nodes)') },
   { page: backUp, command: 'cat tokens.txt', ...serves },
+  {
+    page: backUp,
+    command: '(for id in $(nodes); do on $id "tar -tf',
+    before: `${lose('$(nodes)')}\nallow_backups n1\ninstall_node $(nodes)\n${waitsForInit}`
+  },
+  { page: backUp, command: 'start $(nodes)', ...serves },
+  { page: backUp, command: 'stop $(nodes) &&\n', ...serves },
   { page: operate, command: 'wipe n2 && start', after: `wait_for n2\n${readsCart('n2')}` },
   { page: operate, command: 'install_node n2', before: lose('n2') },
   { page: operate, command: 'wait_for n2', ...serves },
   { page: operate, command: 'anneal_on n2', ...serves },
   { page: operate, command: 'stop n2 && anneal_on', after: 'wait_for n2' },
-  {
-    page: operate,
-    command: '(for id in $(nodes); do on $id "tar -tf',
-    before: `${lose('$(nodes)')}\ninstall_node $(nodes)\n${waitsForInit}`
-  },
-  { page: operate, command: 'start $(nodes)', ...serves },
-  { page: operate, command: 'stop $(nodes) &&\n', ...serves },
   { page: regions, command: 'anneal node leave', after: readsCart('us1') }
 ]
 
