@@ -1,6 +1,6 @@
 import type { ChangePlan } from '../../client/index.ts'
 import { sumOf } from '../../core/lists.ts'
-import { amount, roughDuration, showSize } from '../../core/wording.ts'
+import { amount, roughDuration, showCount, showSize } from '../../core/wording.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, type CliCommand, type ClusterOptions } from '../common/command.ts'
 import { joinLines, printable, table } from '../common/format.ts'
@@ -103,7 +103,7 @@ function moveTable({ moves, nodes }: ChangePlan): string {
     `${from === null ? '(lost)' : hosts.hostOf(from)} ${hosts.hostOf(to)}`
   const lines = [...Map.groupBy(moves, ends)].map(([names, group]) => {
     const total = (field: 'partitions' | 'rows' | 'bytes') => sumOf(group, (move) => move[field])
-    const figures = [`${total('partitions')}`, `${total('rows')}`, showSize(total('bytes'))]
+    const figures = [`${total('partitions')}`, showCount(total('rows')), showSize(total('bytes'))]
     return [...names.split(' ').map(printable), ...figures]
   })
   return table(['from', 'to', 'partitions', 'rows', 'bytes'], lines)

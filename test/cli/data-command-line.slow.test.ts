@@ -34,7 +34,7 @@ test('put, get and delete round-trip a value byte for byte', async () => {
   const value = randomBytes(100_000)
   const stored = await runAnneal(['put', 'cli', 'bin/ary', '-', '--node', n1], { stdin: value })
   assert.deepEqual([stored.exitCode, stored.stderr], [0, ''])
-  assert.match(stored.stdout.toString(), /100000 bytes.*cli\/bin\/ary/)
+  assert.match(stored.stdout.toString(), /100,000 bytes.*cli\/bin\/ary/)
   const got = await runAnneal(['get', 'cli', 'bin/ary'], { env: { ANNEAL_NODE: n2 } })
   assert.equal(got.exitCode, 0)
   assert.deepEqual(got.stdout, value)

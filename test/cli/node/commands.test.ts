@@ -52,9 +52,9 @@ test('remove --force stages with force and prints what may be lost', async (t) =
 test('plan shows totals, nodes, moves, dangers and the command that commits it', async (t) => {
   const { exitCode, stdout, writes } = await runNode(t, 'plan', { plan: [{ ...plan, warnings }] })
   assert.deepEqual([exitCode, writes], [0, []])
-  assert.match(stdout, /^plan: join n4\n.* 4000 rows \(8\.0 KiB\) move in about 2 min\n/)
-  assert.match(stdout, /\nn4 +a +0 -> 12 +4000 rows, 8\.0 KiB +- +1\.0 GiB\n/)
-  assert.match(stdout, /\nn1 +n4 +12 +4000 +8\.0 KiB\n/)
+  assert.match(stdout, /^plan: join n4\n.* 4,000 rows \(8\.0 KiB\) move in about 2 min\n/)
+  assert.match(stdout, /\nn4 +a +0 -> 12 +4,000 rows, 8\.0 KiB +- +1\.0 GiB\n/)
+  assert.match(stdout, /\nn1 +n4 +12 +4,000 +8\.0 KiB\n/)
   assert.match(stdout, /\nwarning: only 2 zones.*\n.*`anneal node commit --digest d1 --force`\n$/)
   const empty = await runNode(t, 'plan', {
     plan: [{ ...plan, changes: [], notes: ['there is no backup'] }]
@@ -118,7 +118,7 @@ test('status shows the progress, what the change waits for, and the history', as
   assert.equal(exitCode, 0)
   assert.match(
     stdout,
-    /\nfilling: 3 of 12 partitions; 15 % overall, 90 s left, 1000 rows moved \(2\.0 KiB\)\n/
+    /\nfilling: 3 of 12 partitions; 15 % overall, 90 s left, 1,000 rows moved \(2\.0 KiB\)\n/
   )
   assert.match(stdout, /\nwaiting for n4 in 9 partitions: n4 down/)
   assert.match(stdout, /\n1 +2026-01-01T12:00:00Z +65 s +7 +cancelled +join n4\n/)
@@ -145,7 +145,7 @@ test('status --watch redraws its progress on a terminal', async (t) => {
   const { stdout, stderr } = await runNode(t, 'status --watch', script, { isInteractive: true })
   assert.equal(stderr, '')
   // The line is cut to the width of the terminal.
-  assert.ok(stdout.includes('(2.0 Ki\n\u001b[A\u001b[Klayout 0: '), stdout)
+  assert.ok(stdout.includes('(2.0 KiB\n\u001b[A\u001b[Klayout 0: '), stdout)
 })
 
 test('a wrong address fails at once, also for commands that wait', async () => {

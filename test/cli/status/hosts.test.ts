@@ -80,7 +80,7 @@ test('node status and node plan add up the processes of a host', async (t) => {
   const planned = await runNode(t, 'plan', { plan: [{ ...plan, nodes, moves }] })
   assert.match(
     planned.stdout,
-    /\nn4 +0 -> 2 +a +0 -> 24 +8000 rows, .*\n\nfrom .*\nn1 +n4 +24 +8000 /
+    /\nn4 +0 -> 2 +a +0 -> 24 +8,000 rows, .*\n\nfrom .*\nn1 +n4 +24 +8,000 /
   )
 })
 

@@ -64,6 +64,7 @@ test('precedence is flags, variables, file, defaults', () => {
 test('every setting can be given by every one of its variables', () => {
   const texts = new Map([
     ['cluster.partitions', '512'],
+    ['cluster.maxFeatureLevel', '3'],
     ['replication.regions', 'eu=3,us=2'],
     ['replication.regionBatchMs', '50'],
     ['backup.target', '/backups'],

@@ -243,7 +243,7 @@ describe('a recorded greeting of another version of the protocol is refused', ()
       '0a4e08031206616e6e65616c18800222036f6c642a05302e312e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e2033'
     assert.equal(
       refusalOf(hello),
-      'node old of release 1.1.0 speaks version 3 of the peer protocol, and the node that it dialed does not: run the same release on both'
+      'node old of release 0.1.0 speaks version 3 of the peer protocol, and the node that it dialed does not: run the same release on both'
     )
   })
 })
