@@ -98,22 +98,14 @@ async function lockedKeys(client: AnnealClient): Promise<string[]> {
   return locked
 }
 
-/** Starts the nodes one after the other, and checks all that `writeCluster` has left. */
+/** Starts the nodes, and checks all that `writeCluster` has left. */
 export async function assertCluster(cluster: ClusterProcess, folder: string): Promise<void> {
-  const [n1, n2, n3] = [cluster.node(1), cluster.node(2), cluster.node(3)]
+  const [n1, n3] = [cluster.node(1), cluster.node(3)]
   const client = clientOf(n1)
   await startAlone(n1)
   assert.notDeepEqual(await lockedKeys(client), [])
   const [hints] = await client.hints()
   assert.ok(hints?.target === 'n3' && hints.bytes > hinted.large.length, JSON.stringify(hints))
-
-  await n2.start()
-  await cluster.settled()
-  const other = ['--bucket', 'counters', '--into', 'restored', '--yes']
-  await assert.rejects(
-    runBackup(n1, 'restore', join(folder, 'second'), ...other),
-    /into bucket "restored" was interrupted/
-  )
 
   await cluster.startAll()
   for (const [a, b] of pairs)
@@ -125,4 +117,13 @@ export async function assertCluster(cluster: ClusterProcess, folder: string): Pr
     assert.equal(read.kind === 'value' && read.text(), value)
   }
   await assertContent(n3)
+
+  // The record of the unfinished restore forbids another backup while a member is down.
+  assert.equal(await n3.end('SIGTERM'), 0)
+  await cluster.settled()
+  const other = ['--bucket', 'counters', '--into', 'restored', '--yes']
+  await assert.rejects(
+    runBackup(n1, 'restore', join(folder, 'second'), ...other),
+    /into bucket "restored" was interrupted/
+  )
 }
