@@ -210,7 +210,9 @@ export class RestoreOperator {
 
   #requestFor({ bucket, type }: Round): RestoreBackupRequest {
     const rate = this.#random.pick([Infinity, Infinity, 200, 50]) * (type === 'crdt' ? 6 : 1)
-    return { target, bucket: `saved-${type}`, into: bucket, maxBytesPerSecond: rate }
+    // After a restart of its replicas, a backup cannot rule out an atomic write. The operator knows that these buckets have none.
+    const from = `saved-${type}`
+    return { target, bucket: from, into: bucket, maxBytesPerSecond: rate, allowTorn: true }
   }
 
   async #startJob(start: (jobs: Node['backup']['jobs']) => Job): Promise<Job> {
