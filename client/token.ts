@@ -44,7 +44,8 @@ function readToken(path: string): string {
   } catch (cause) {
     // The system's message quotes the path, which may be a token that was put into the wrong variable.
     const reason = cause instanceof Error && 'code' in cause ? cause.code : 'it needs Node.js 20.16'
-    throw new TypeError(`the file that ANNEAL_TOKEN_FILE names cannot be read: ${reason}`)
+    const advice = /^[~$"']/.test(path) ? '; write its path out, without ~, $ or quotes' : ''
+    throw new TypeError(`the file that ANNEAL_TOKEN_FILE names cannot be read: ${reason}${advice}`)
   }
   return checked(
     text

@@ -23,10 +23,10 @@ export function cleanSecret(text: string): string {
   return text.replaceAll('\r\n', '\n').replace(/^[\s\p{Cf}]+|(?<![\s\p{Cf}])[\s\p{Cf}]+$/gu, '')
 }
 
-/** Matches a path with `~`, `$HOME` or `%HOME%`, which no shell has replaced. */
-export const unexpandedPathPattern = '^~|\\$[A-Za-z_{(]|%[A-Za-z_]{3,}%'
+/** Matches a path with `~`, `$HOME`, `%HOME%` or quotes, which no shell has replaced. */
+export const unexpandedPathPattern = '^[~"\']|\\$[A-Za-z_{(]|%[A-Za-z_]{3,}%'
 export const unexpandedPathAdvice =
-  'no shell replaces ~ or a variable such as $HOME here, so write the directory out'
+  'no shell replaces ~ or a variable such as $HOME here, or removes quotes, so write the directory out'
 
 export function isUnexpandedPath(path: string): boolean {
   return new RegExp(unexpandedPathPattern).test(path)

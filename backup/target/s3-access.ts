@@ -19,11 +19,14 @@ export type AwsVariables = Readonly<Record<string, string | undefined>>
 
 /** Reads the usual `AWS_*` variables. Errors: `bad_parameter`. */
 export function s3AccessOf(env: AwsVariables): S3Access {
-  const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = env
-  const sessionToken = env['AWS_SESSION_TOKEN']
-  const region = env['AWS_REGION'] || env['AWS_DEFAULT_REGION']
-  const endpoint = env['AWS_ENDPOINT_URL_S3'] || env['AWS_ENDPOINT_URL']
-  const pathStyle = env['AWS_S3_FORCE_PATH_STYLE']?.trim().toLowerCase()
+  // A file of variables with the line ends of Windows leaves a carriage return in each.
+  const read = (name: string) => env[name]?.trim()
+  const accessKeyId = read('AWS_ACCESS_KEY_ID')
+  const secretAccessKey = read('AWS_SECRET_ACCESS_KEY')
+  const sessionToken = read('AWS_SESSION_TOKEN')
+  const region = read('AWS_REGION') || read('AWS_DEFAULT_REGION')
+  const endpoint = read('AWS_ENDPOINT_URL_S3') || read('AWS_ENDPOINT_URL')
+  const pathStyle = read('AWS_S3_FORCE_PATH_STYLE')?.toLowerCase()
   if (pathStyle && pathStyle !== 'true' && pathStyle !== 'false')
     throw new AnnealError('bad_parameter', 'AWS_S3_FORCE_PATH_STYLE must be true or false')
   return {

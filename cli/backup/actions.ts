@@ -219,6 +219,7 @@ function keyOf({ keyFile }: BackupFlags, env: AwsVariables): string | undefined 
   if (keyFile === undefined && text !== undefined && path !== undefined)
     throw usageExit('ANNEAL_BACKUP__KEY and ANNEAL_BACKUP__KEY_FILE are both set: unset one')
   const file = keyFile ?? path
+  if (file === '') throw usageExit('ANNEAL_BACKUP__KEY_FILE is empty: name a file, or unset it')
   const key = file === undefined ? text : readKey(file)
   if (key === '') throw usageExit('the backup key is empty')
   return key

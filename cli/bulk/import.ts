@@ -60,7 +60,7 @@ export function registerImport(program: CliCommand): void {
   addCommand(program, 'import', {
     summary: 'write keys from NDJSON, or from a Redis server',
     details:
-      'Each line replaces the values of its key, so an import may be run again. A line is {"bucket":"b","key":"k","value":"BASE64"} at the least.\n\n' +
+      'Each line replaces the values of its key, so an import may be run again. The shortest line is {"bucket":"b","key":"k","text":"milk"}. For other bytes, use "base64" in place of "text".\n\n' +
       'The command skips bad lines and names them. The exit code is 1 if there are any, or if an export was cut short.\n\n' +
       'From a Redis server, or from all shards of a Redis Cluster, it copies database n into the bucket redis-n. The exit code is 1 if it has skipped a key.',
     examples: [

@@ -5,7 +5,14 @@ import { LineCounter, parseDocument, visit } from 'yaml'
 import { messageOf } from '../../core/errors.ts'
 import { redact, shownSecretFile } from '../../core/redaction.ts'
 import type { ConfigProblem } from './config-error.ts'
-import { checkValue, groups, type Setting, settings, settingsByPath } from './settings.ts'
+import {
+  checkValue,
+  groups,
+  mayHaveThousandsPoint,
+  type Setting,
+  settings,
+  settingsByPath
+} from './settings.ts'
 
 export type Environment = Readonly<Record<string, string | undefined>>
 /** Returns the text of a file. The message of its error gives the reason, without the path. */
@@ -89,6 +96,8 @@ export function environmentLayer(env: Environment, readFile: ReadFile): Layer {
       layer.reportUnknown(name, text, 'environment', settingsByVariable)
     } else if (setting.variables.includes(name)) {
       layer.set(setting, text, source)
+    } else if (text.trim() === '') {
+      layer.report(setting.path, source, 'is empty; name the file of the key, or unset it')
     } else {
       // The variable ends in _FILE. Its value may be the secret itself by mistake, so a message must not show it in full.
       const secret = tryRead(text.trim(), readFile, (why) =>
@@ -171,8 +180,10 @@ function readGroup(layer: Layer, prefix: string, map: Map<unknown, unknown>, sou
     const members = groups.get(path)
     const isMap = value instanceof Map
     if (setting !== undefined) {
-      const isName = setting.kind === 'text' && value instanceof WrittenScalar
-      layer.set(setting, isName ? value.text : plainOf(value), source)
+      const isText =
+        value instanceof WrittenScalar &&
+        (setting.kind === 'text' || mayHaveThousandsPoint(value.text ?? ''))
+      layer.set(setting, isText ? value.text : plainOf(value), source)
     } else if (members === undefined) {
       const isTopGroup = isMap && !path.includes('.')
       const group = isTopGroup ? nearestName(path, [...groups.keys()]) : null
@@ -255,6 +266,10 @@ class Layer {
     source: string,
     known: ReadonlyMap<string, Setting>
   ): void {
+    if (/^[^\S ]/.test(name)) {
+      const advice = 'is indented with a special space, such as a no-break space; use plain ones'
+      return this.report(name.trim().replace(/[:=].*/s, '…'), source, advice)
+    }
     const nearest = nearestName(name, [...known.keys()])
     const meant = nearest === null ? undefined : known.get(nearest)
     const isSecret = meant?.secret === true || secretLikeName.test(name)

@@ -86,11 +86,17 @@ export function checkValue(setting: Setting, given: unknown): { ok: boolean; val
   return { ok: Check(setting.jsonSchema, value), value }
 }
 
+/** Whether the point in a number such as 10.000 may separate its thousands. */
+export function mayHaveThousandsPoint(text: string): boolean {
+  return /^[1-9]\d{0,2}\.\d{3}$/.test(text)
+}
+
 /** Returns NaN for a malformed size or duration, and any other malformed text as it is. */
 function parseText({ kind, nullable }: Setting, text: string): unknown {
   const word = text.toLowerCase()
   if (nullable && word === 'null') return null
-  const isNumber = /^-?(\d+|\d*\.\d+)$/.test(text)
+  const isNumber =
+    /^-?(\d+|\d*\.\d+)$/.test(text) && (kind === 'fraction' || !mayHaveThousandsPoint(text))
   switch (kind) {
     case 'text':
       return text

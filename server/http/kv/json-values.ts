@@ -26,7 +26,9 @@ const timeWithZone = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\
 
 function timeOf(field: string, text: string): number {
   const timeMs = timeWithZone.test(text) ? Date.parse(text) : NaN
-  if (!Number.isNaN(timeMs)) return timeMs
+  // `Date.parse` takes the 31st of February for a day in March.
+  const isInMonth = new Date(text.slice(0, 10)).getUTCDate() === Number(text.slice(8, 10))
+  if (!Number.isNaN(timeMs) && isInMonth) return timeMs
   const message = `${field} is ${JSON.stringify(text.slice(0, 64))}: it must be a time such as 2030-01-31T12:00:00Z`
   throw badBody(message)
 }

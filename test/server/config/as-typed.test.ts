@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { s3AccessOf } from '../../../backup/target/s3-access.ts'
 import { cleanSecret } from '../../../core/typed-text.ts'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import { readSmallFile } from '../../../server/config/small-file.ts'
@@ -59,4 +60,17 @@ test('a file in UTF-16 or Latin-1 is refused with that cause', (t) => {
 test('only the invisible bytes at the ends of a secret, and the form of its line ends, do not count', () => {
   for (const saved of ['\ufeffa b\nc', 'a b\r\nc\r\n\r\n', ' a b\nc\t', 'a b\nc\u00a0\u200b'])
     assert.equal(cleanSecret(saved), 'a b\nc')
+})
+
+test('a path in quotes, a point between thousands, a no-break space and an empty name of a key file are refused with their cause', () => {
+  assert.throws(() => load('', { ANNEAL_DATA: '"data"' }), /or removes quotes/)
+  assert.throws(() => load('hints: {maxAgeMs: 10.000}'), /"10.000" is not allowed/)
+  assert.throws(() => load('', { ANNEAL_HINTS__MAX_AGE_MS: '10.000' }), /"10.000" is not allowed/)
+  assert.throws(() => load('node:\n\u00a0\u00a0id: a'), /no-break space/)
+  assert.throws(() => load('', { ANNEAL_BACKUP__KEY_FILE: '' }), /is empty; name the file/)
+})
+
+test('the variables of AWS may end in a carriage return', () => {
+  const saved = { AWS_ACCESS_KEY_ID: 'id\r', AWS_SECRET_ACCESS_KEY: 'key\r', AWS_REGION: 'eu\r' }
+  assert.deepEqual(s3AccessOf(saved), { accessKeyId: 'id', secretAccessKey: 'key', region: 'eu' })
 })
