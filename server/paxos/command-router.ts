@@ -123,7 +123,7 @@ export class CommandRouter {
     command: Command,
     { deadline, trace, hasLeft }: RequestRecord
   ): Promise<CommandReply> {
-    const { peers, partitionOf } = this.#context
+    const { clock, peers, partitionOf } = this.#context
     assert(typeOf(key) === 'consistent', 'commands run only in consistent buckets')
     peers.noteClient()
     const partition = partitionOf(key)
@@ -140,10 +140,15 @@ export class CommandRouter {
         trace
       })
     const needsIdentity = !isHarmlessTwice(command.change) && command.identity === undefined
-    let outcome = await route(needsIdentity ? this.#newIdentity() : command.identity)
-    // A hot key must not starve a command, so the refusal of this node's own id is followed by one attempt without any.
-    const isIdRefused = outcome instanceof AnnealError && outcome.code === 'idempotency_key_expired'
-    if (needsIdentity && isIdRefused) outcome = await route(undefined)
+    let outcome = await route(needsIdentity ? this.#newIdentity(clock.now()) : command.identity)
+    if (needsIdentity && isIdRefused(outcome)) {
+      // This node's time may differ from that of the voters, so its next id has theirs.
+      outcome = await route(
+        this.#newIdentity(Number(outcome.details['clusterTimeMs'] ?? clock.now()))
+      )
+      // A hot key must not starve a command, so the last attempt has no id.
+      if (isIdRefused(outcome)) outcome = await route(undefined)
+    }
     if (outcome === 'declined') throw noVotesError(this.#context, partition, deadline.timeoutMs)
     if (!(outcome instanceof AnnealError)) return outcome
     if (isUnknown(outcome) && !command.change.isIdempotent) this.unknownOutcomes++
@@ -247,9 +252,9 @@ export class CommandRouter {
     }
   }
 
-  #newIdentity(): CommandIdentity {
-    const { clock, random } = this.#context
-    const writer = new ByteWriter(commandIdBytes).uint48(Math.floor(clock.now()))
+  #newIdentity(timeMs: number): CommandIdentity {
+    const { random } = this.#context
+    const writer = new ByteWriter(commandIdBytes).uint48(Math.floor(timeMs))
     const id = writer.bytes(random.bytes(commandIdBytes - writer.length)).finish()
     return { id, fingerprint: 0, isFirstAttempt: true }
   }
@@ -373,6 +378,12 @@ function isHarmlessTwice({ isReadOnly, isIdempotent }: ChangeFunction): boolean 
 
 function isRepeatable({ change, identity }: Command): boolean {
   return isHarmlessTwice(change) || identity !== undefined
+}
+
+function isIdRefused(
+  outcome: CommandOutcome
+): outcome is AnnealError & { readonly code: 'idempotency_key_expired' } {
+  return outcome instanceof AnnealError && outcome.code === 'idempotency_key_expired'
 }
 
 function isUnknown({ details }: AnnealError): boolean {

@@ -113,3 +113,15 @@ test('the grace period of a tombstone and the window of its receipts overlap', a
     assert.deepEqual(held(), [0, 0, 0])
   }
 })
+
+test('a command can be repeated although the time of its node is far behind that of the voters', async (t) => {
+  const cluster = await startCluster()
+  const node = cluster.nodeAt(0)
+  const now = node.clock.now.bind(node.clock)
+  t.mock.method(node.clock, 'now', () => now() - 2 * receiptWindowMs)
+  const key = keyOf(node.cluster.storedBucketOf('b'), Buffer.from('counter'))
+  const command = listCommand([['INCR', 'counter']], options)
+  const running = node.requests.commands.run(key, command, ownRequest(node.clock, 5000))
+  const { result, hasReceipt } = await cluster.settle(running)
+  assert.deepEqual([String(repliesOf(result)).includes(':1'), hasReceipt], [true, true])
+})

@@ -24,7 +24,7 @@ export const receiptMutants: readonly Mutant[] = [
     rule: 'A command whose own id is refused runs without one.',
     caughtBy: ['script'],
     script: 'a hot key does not starve the commands of a distant node',
-    edits: [{ file: router, find: 'needsIdentity && isIdRefused', replace: 'false' }]
+    edits: [{ file: router, find: 'needsIdentity && isIdRefused(outcome)', replace: 'false' }]
   },
   {
     name: 'idle-repeat-leaves-no-receipt',
