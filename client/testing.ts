@@ -74,7 +74,7 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
 /** The server's own advice for an old Node.js is meant for a checkout of Anneal. */
 function withAdvice(output: string): string {
   return output.replace(
-    /(Node\.js \S+ or later is needed, this is [^;]+);.*/,
+    /( is needed, this is v[^;]+);.*/,
     "$1; run the tests with a newer Node.js, or give one to the server alone: startTestNode({ command: ['/path/to/node', 'node_modules/anneal/bin/anneal.js'] })"
   )
 }

@@ -12,7 +12,7 @@ for (const type of ['siblings', 'lww', 'consistent'] as const) {
     const client = new AnnealClient({ nodes: cluster.urls })
     await client.setBucket('b', { type })
     const keys = [...consecutive(10_000, 20_000).map((n) => `ada/${n}`), 'adam']
-    for (const some of batches(keys, 500)) {
+    for (const some of batches(keys, 100)) {
       const results = await client.batch(
         some.map((key) => ({ op: 'put', bucket: 'b', key, value: 'old' }))
       )

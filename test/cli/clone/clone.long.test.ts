@@ -168,6 +168,8 @@ test('a clone from another cluster with the same names cannot join', async (t) =
   await assertSucceeds(startClone(n3, stranger.url))
   n3.spawn()
   await n3.until('refuses its seeds', () => /was cloned from another cluster/.test(n3.lastLines()))
+  // The node may dial its seeds before it has opened its HTTP port.
+  await n3.logged(/^serving$/)
   assert.equal((await clientOf(n3).status({ local: true })).cluster.id, null)
   assert.equal((await clientOf(n1).get('large', 'k0')).kind, 'missing')
 })
