@@ -1,6 +1,6 @@
 import { InvalidArgumentError, Option } from 'commander'
 import type { BucketProperties, NamedBucket } from '../client/index.ts'
-import { amount, showSize } from '../core/wording.ts'
+import { amount, roughDuration, showCount, showSize } from '../core/wording.ts'
 import { parseByteSize } from '../server/config/byte-size.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { printable, table } from './common/format.ts'
@@ -104,7 +104,10 @@ function quota(text: string): number {
 
 function rowOf({ bucket, type, ttl, r, w, maxKeys, maxBytes }: NamedBucket): string[] {
   const quotas = [maxKeys && amount(maxKeys, 'key'), maxBytes && showSize(maxBytes)].filter(Boolean)
-  const expiry = ttl === null ? 'never' : `after ${amount(ttl, 'second')}`
+  const expiry =
+    ttl === null
+      ? 'never'
+      : `after ${roughDuration(ttl)}${ttl < 120 ? '' : ` (${showCount(ttl)} s)`}`
   return [
     printable(bucket),
     type,

@@ -22,7 +22,7 @@ test('buckets lists the buckets that have keys or properties, as text and as JSO
     stdout,
     /^bucket +keys +size +type +values expire +r +w +quota\ncarts +1200 +0 \w+ +siblings +never +default +all +none\n/
   )
-  assert.match(stdout, /ions +0 +0 \w+ +lww +after 5,400 seconds +1 +default +none\n$/)
+  assert.match(stdout, /ions +0 +0 \w+ +lww +after 90 min \(5,400 s\) +1 +default +none\n$/)
   assert.ok(!stdout.includes('\u001b'), 'a name cannot steer the terminal')
   const { buckets } = JSON.parse((await run(['buckets', '--json'], { env })).stdout)
   assert.deepEqual(buckets, listed)
