@@ -11,7 +11,9 @@ import { makeDirectory } from '../../storage/leveldb/level.ts'
  * `test/processes/upgrade/stored-forms.test.ts` checks that. Format 1 had no format file.
  */
 export const directoryFormat = 13
-/** The format of the forms that this release writes at any level. A directory keeps it while its node may go back to the last release. */
+/** The format of the last release that lacks `latestFeatureLevel`. A directory keeps it while its node may go back to that release. */
+const lastReleaseFormat = 12
+/** The format of the forms that this release writes at any level. */
 const oldestLevelFormat = 12
 /** The format of releases 0.3.0 and 0.4.0. This release reads all forms from this one on. */
 const oldestFormat = 8
@@ -61,6 +63,8 @@ export async function claimDirectory(
 export async function markFeatureLevel(directory: string, level: number): Promise<void> {
   if (level > 1)
     await writeFile(join(directory, `feature-level-${level}`), '', { flush: true, mode: 0o600 })
+  if (level === latestFeatureLevel - 1)
+    await recordFormat(directory, Math.max(lastReleaseFormat, ...(await readFormats(directory))))
   if (level === latestFeatureLevel) await recordFormat(directory, directoryFormat)
 }
 
