@@ -138,7 +138,7 @@ export const redisCases: Cases = [
   ...transaction('number', redisKeysMax, 'incr k'),
   ...transaction(undefined, redisKeysMax, 'get k', 'discard'),
   ...transaction(undefined, 100, 'config get $namePattern'),
-  ...refused(/too much work/, transaction('zset', redisKeysMax, 'zrank k 0')),
+  ...transaction('zset', redisKeysMax, 'zrank k 0'),
   ...refused(/too much work/, transaction('number', redisKeysMax, 'incrbyfloat k 1e-4900')),
   ...plain(
     `multi; unwatch; hello 3 … setname a; reset; quit … a; ping $large; echo $large; select 15; client|id; client|getname

@@ -123,9 +123,11 @@ export function byteSizeTarget(): FuzzTarget {
   const run = (input: Buffer): Verdict => {
     const text = input.toString()
     const bytes = parseByteSize(text)
+    // A setting also takes a plain number of bytes, and white space at its ends.
+    const written = parseByteSize(text.trim()) ?? Number(text)
     for (const setting of sizeSettings) {
       const checked = checkValue(setting, text)
-      mustHold(!checked.ok || checked.value === bytes, 'a setting has the size that was written')
+      mustHold(!checked.ok || checked.value === written, 'a setting has the size that was written')
       mustHold(!checked.ok || Number.isSafeInteger(checked.value), 'a size is a number of bytes')
     }
     if (bytes === null) return 'refused'
