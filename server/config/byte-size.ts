@@ -3,11 +3,12 @@ export const byteSizePattern = '^([0-9]+(?:\\.[0-9]+)?) *(?:[Bb]|([KMGTkmgt])(?:
 
 const byteUnits = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
 
-/** Rounds to whole bytes. Returns null if the text is not a size. */
+/** Rounds a size such as 1.1 GiB to whole bytes. Returns null if the text is not a size, or counts a part of a byte. */
 export function parseByteSize(written: string): number | null {
   const [, count, prefix, binary] = new RegExp(byteSizePattern).exec(written) ?? []
   const exponent = prefix === undefined ? 0 : 1 + 'KMGT'.indexOf(prefix.toUpperCase())
-  const bytes = Math.round(Number(count) * (binary === undefined ? 1000 : 1024) ** exponent)
+  const exact = Number(count) * (binary === undefined ? 1000 : 1024) ** exponent
+  const bytes = exponent === 0 ? exact : Math.round(exact)
   return Number.isSafeInteger(bytes) ? bytes : null
 }
 
