@@ -44,7 +44,9 @@ if (process.versions.node.startsWith('26.')) {
     (error) =>
       fail(
         `the program cannot be loaded: ${error.stack}\nanneal: `,
-        'run `npm ci` in the checkout to install the dependencies',
+        process.env.npm_config_global === 'true'
+          ? 'a global install does not fetch the tools that build Anneal; run `npm pack git+URL`, or `npm ci && npm pack` in a checkout, and install the file that it writes'
+          : 'run `npm ci` in the checkout to install the dependencies',
         'the installation may be incomplete; install Anneal again'
       )
   )

@@ -32,10 +32,13 @@ test('the system Node.js gets an error if it is too old', { skip: !existsSync(ol
   assert.doesNotMatch(installed.stderr, /npm/)
 })
 
-test('a program that cannot be loaded advises `npm ci` only in a checkout', (t) => {
+test('a program that cannot be loaded advises the step that suits its installation', (t) => {
   const folder = packageWithoutBundle(t)
-  const lastLine = () => {
-    const { status, stderr } = run(process.execPath, join(folder, 'bin/anneal.js'), '--help')
+  const lastLine = (env = {}) => {
+    const { status, stderr } = spawnSync(process.execPath, [join(folder, 'bin/anneal.js')], {
+      encoding: 'utf8',
+      env
+    })
     assert.equal(status, 1)
     assert.match(stderr, /^anneal: the program cannot be loaded/)
     return stderr.trimEnd().split('\n').at(-1)
@@ -44,6 +47,7 @@ test('a program that cannot be loaded advises `npm ci` only in a checkout', (t) 
   mkdirSync(join(folder, 'deploy'))
   writeFileSync(join(folder, 'deploy/refresh-bundle.js'), 'export function refreshBundle() {}')
   assert.equal(lastLine(), 'anneal: run `npm ci` in the checkout to install the dependencies')
+  assert.match(lastLine({ npm_config_global: 'true' }) ?? '', /global install.*`npm pack git\+URL`/)
 })
 
 test('only the versions of Node.js that have been run are admitted', () => {
