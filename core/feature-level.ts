@@ -3,14 +3,9 @@
  * last release does not know, and writes these only once `ClusterState.featureLevel` has reached the new level. See
  * docs/internals/membership.md#feature-levels.
  */
-export const latestFeatureLevel = 4
+export const latestFeatureLevel = 5
 /** This program writes the forms of this level at all times, so `cluster.maxFeatureLevel` cannot be lower. */
-export const oldestFeatureLevel = 3
-
-/** From this level on, an intent may get its value after its lock, and that value may have any size and metadata. */
-export const fullIntentsLevel = 4
-/** From this level on, the record of a restore has a field for the unfinished restores. */
-export const unfinishedFieldLevel = 4
+export const oldestFeatureLevel = 4
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
 export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {

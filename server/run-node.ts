@@ -359,13 +359,8 @@ function clusterKeys({ cluster }: Config, log: Log): Promise<ClusterKeys> {
     const setting = cluster.acceptNoSecret ? 'cluster.acceptNoSecret' : 'cluster.previousSecret'
     log.warn({ setting }, 'the secret is being changed: remove this setting when it is done')
   }
-  const secret = cluster.secret ?? ''
-  // For 0.8.0 peers: they take a secret with its invisible bytes.
-  return deriveKeys(
-    cluster.name,
-    cleanSecret(secret),
-    previous === null ? secret : cleanSecret(previous)
-  )
+  const secret = cleanSecret(cluster.secret ?? '')
+  return deriveKeys(cluster.name, secret, previous === null ? null : cleanSecret(previous))
 }
 
 /** Replaces port 0 with a free port, and advertises the host name in place of a wildcard address. */

@@ -6,7 +6,6 @@
 import { assert } from '../../core/assert.ts'
 import { ByteReader, compareBytes } from '../../core/bytes.ts'
 import { AnnealError, badBody, notReady, withDetails } from '../../core/errors.ts'
-import { fullIntentsLevel } from '../../core/feature-level.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { keyText } from '../../core/key-text.ts'
 import { atomicKeysMax, atomicValueBytesMax } from '../../core/limits.ts'
@@ -435,10 +434,6 @@ export class AtomicWrites {
     if (!write) return { key, conditions, write }
     if (write.keepsExpiry && !oneEtag.test(conditions?.ifMatch ?? ''))
       throw badBody('a put with keepTtl needs the ETag of its key in ifMatch: read the key first')
-    if (write.meta !== undefined && this.context.cluster.featureLevel < fullIntentsLevel)
-      throw badBody(
-        `a put with meta needs feature level ${fullIntentsLevel}: finish the upgrade of the cluster, or leave meta out`
-      )
     const ttlSeconds = write.ttlSeconds ?? this.context.cluster.propertiesOf(bucket).ttlSeconds
     return { key, conditions, write: { ...write, ttlMs: Math.ceil(1000 * (ttlSeconds ?? 0)) } }
   }

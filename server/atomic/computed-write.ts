@@ -6,14 +6,13 @@
 
 import { assert } from '../../core/assert.ts'
 import { compareBytes } from '../../core/bytes.ts'
-import { AnnealError, notReady } from '../../core/errors.ts'
-import { fullIntentsLevel } from '../../core/feature-level.ts'
+import { AnnealError } from '../../core/errors.ts'
 import { atomicValueBytesMax, clockSkewMsMax } from '../../core/limits.ts'
 import { sum, sumOf } from '../../core/lists.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { decodeObject } from '../../storage/versions/object-codec.ts'
-import { type CommandReply, notApplied, type Value } from '../paxos/command.ts'
+import { type CommandReply, notApplied } from '../paxos/command.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
 import { reservedRead, withheldBytesOf } from '../paxos/reserved-read.ts'
 import type { RequestRecord } from '../process/request-record.ts'
@@ -72,7 +71,7 @@ export class ComputedWrite {
     this.#call = callOf(this.#parts, request, true)
   }
 
-  /** Errors: `conflict`; `not_ready` for a value that needs a higher feature level; those of `compute` and `CommandRouter.run`. */
+  /** Errors: `conflict`; those of `compute` and `CommandRouter.run`. */
   async run(): Promise<Pick<Computed, 'result'> | LackOfRoom> {
     const attempt = (turn: AttemptTurn) =>
       this.#locksFirst(turn) ? this.#lockAndRead() : this.#readAndLock(turn)
@@ -87,16 +86,10 @@ export class ComputedWrite {
     return this.#latest
   }
 
-  get #hasFullIntents(): boolean {
-    return this.#context.cluster.featureLevel >= fullIntentsLevel
-  }
-
   #locksFirst(turn: AttemptTurn): boolean {
     const { clock } = this.#context
     // The locks of a slow node would hold up all other clients.
     if (substituteFor(this.#context, this.#call) !== null) return false
-    // For 0.8.0 peers: they cannot give a lock its value later.
-    if (!this.#computation.isReadOnly && !this.#hasFullIntents) return false
     return this.#parts.some(({ isRead }) => isRead) && (turn === 'later' || !clock.isAgreed)
   }
 
@@ -112,7 +105,7 @@ export class ComputedWrite {
       const revisions = read.map(({ index }) => found[index]?.revision)
       return read.length === 0 ? proven : this.#atomic.secondPass(callOf(read, request), revisions)
     }
-    const parts = this.#parts.map((part) => partOf(part, draft, this.#hasFullIntents))
+    const parts = this.#parts.map((part) => partOf(part, draft))
     const call = callOf(parts, request, restsOnTime)
     const peer = isForwardable(draft) ? substituteFor(this.#context, call) : null
     const forwarded = peer === null ? null : await forwardCall(this.#context, peer, call)
@@ -163,7 +156,6 @@ export class ComputedWrite {
         this.#latest = computed
         return null
       }
-      if (!this.#hasFullIntents) checkSmallAndPlain(computed, found)
       this.#latest = { ...computed, found, nowMs }
       return this.#latest
     } catch (thrown) {
@@ -193,17 +185,6 @@ export class ComputedWrite {
   }
 }
 
-/** For 0.8.0 peers: their intents hold only small values, and cannot change the metadata. Errors: `not_ready`. */
-function checkSmallAndPlain({ nexts }: Computed, found: readonly ComputedKey[]): void {
-  const hasMeta = (value?: Value | null) => Boolean(value?.meta.length)
-  const isUnfit = (next: Value | null | undefined, i: number) =>
-    next && (next.bytes.length > atomicValueBytesMax || hasMeta(next) || hasMeta(found[i]?.value))
-  if (nexts.some(isUnfit))
-    throw notReady(
-      `to write a value with metadata or more than ${atomicValueBytesMax} bytes together with other keys, the cluster needs feature level ${fullIntentsLevel}: finish its upgrade, or write each key by itself`
-    )
-}
-
 function callOf(parts: readonly KeyPart[], request: RequestRecord, isTimed = false): AtomicCall {
   const [anchor] = parts
   assert(anchor !== undefined, 'a computation has a key')
@@ -218,20 +199,11 @@ function foundIn({ result, revision }: CommandReply): ComputedKey {
 }
 
 /** Returns the write of a key, on the condition that the key is as it was read. */
-function partOf(
-  { key, index, isRead }: ComputedPart,
-  { found, nexts }: Draft,
-  setsMeta: boolean
-): KeyPart {
+function partOf({ key, index, isRead }: ComputedPart, { found, nexts }: Draft): KeyPart {
   const { value, revision } = found[index] ?? unwrittenKey
   const unchanged = value === null ? { ifNoneMatch: '*' } : { ifMatch: String(revision) }
   const next = nexts[index]
-  const write = next && {
-    ...next,
-    value: next.bytes,
-    ttlMs: 0,
-    meta: setsMeta ? next.meta : undefined
-  }
+  const write = next && { ...next, value: next.bytes, ttlMs: 0 }
   return { key, conditions: isRead ? unchanged : undefined, write }
 }
 

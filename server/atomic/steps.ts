@@ -50,10 +50,8 @@ export const noToken = 0n
 const check: ChangeFunction = {
   name: 'atomic check',
   isReadOnly: true,
-  apply: (current, argument, { modifiedMs }) => ({
-    result: Buffer.of(
-      Number(unmetConditionIn(new ByteReader(argument), current, modifiedMs) === null)
-    )
+  apply: (current, argument) => ({
+    result: Buffer.of(Number(unmetConditionIn(new ByteReader(argument), current) === null))
   })
 }
 
@@ -65,14 +63,14 @@ const lock: ChangeFunction = {
   isLock: true,
   passes: (held, argument) =>
     lockKinds[argument[0] ?? 0] === 'atOnce' || isSameAttempt(held, argument),
-  apply(current, argument, { intent: held, newToken, nowMs, modifiedMs }) {
+  apply(current, argument, { intent: held, newToken, nowMs }) {
     if (held !== null && !isSameAttempt(held, argument))
       return { result: failureResult('conflict', 0) }
     const reader = new ByteReader(argument)
     const kind = lockKinds[reader.uint8()]
     const isAnchor = kind === 'anchor' || kind === 'timedAnchor'
     reader.lengthPrefixed()
-    const unmet = unmetConditionIn(reader, current, modifiedMs)
+    const unmet = unmetConditionIn(reader, current)
     const [ttlMs, wanted] = [reader.varint(), decodeIntent(reader)]
     const restsOnTime = kind === 'timedAnchor' || (ttlMs > 0 && !wanted.next?.expiresAtMs)
     if (held !== null) {

@@ -10,7 +10,7 @@ import type { RecordKind } from './table/records.ts'
 const rangesMax = 4096
 
 export interface RestoreRecord extends RestoreProgress {
-  /** For 0.8.0 peers: they drop a field that they do not know, so the unfinished restores are packed into the name. */
+  /** The record is of directory format 12 or earlier. It keeps its bytes until it is replaced, because nodes compare records by them. */
   readonly isPacked: boolean
 }
 
@@ -64,7 +64,7 @@ function encode(record: RestoreRecord): Uint8Array {
   return writer.finish()
 }
 
-/** For 0.8.0 peers: writes the name that `unpack` reads. */
+/** Returns the name that `unpack` has read. */
 function pack({ name, unfinished }: RestoreProgress): string {
   const texts = unfinished.map((one) => [one.backup, one.bucket, one.source, one.part, one.sinceMs])
   return [name, ...texts.map((fields) => fields.join('/'))].join(' ')

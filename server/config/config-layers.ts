@@ -103,7 +103,7 @@ export function environmentLayer(env: Environment, readFile: ReadFile): Layer {
       const secret = tryRead(text.trim(), readFile, (why) =>
         layer.report(setting.path, source, `${shownSecretFile(text)} cannot be read: ${why}`)
       )
-      // Further invisible bytes stay here, so that `cleanSecret` and its users can also take the secret as earlier releases did.
+      // Further invisible bytes stay here, because the backups of earlier releases are sealed with a key that has them.
       if (secret !== null) layer.set(setting, secret.replace(/\r?\n$/, ''), source)
     }
   }

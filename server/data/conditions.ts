@@ -6,14 +6,6 @@ export interface Conditions {
   readonly ifMatch?: string | undefined
   /** The same form. The key must not have such a value. */
   readonly ifNoneMatch?: string | undefined
-  /** For 0.8.0 peers: the value must not be from a later second. */
-  readonly unmodifiedSinceMs?: number | undefined
-}
-
-/** What conditions compare, for a key that has a value. */
-export interface Validators {
-  readonly etag: string
-  readonly modifiedMs: number
 }
 
 /** Whether an `If-Match` or `If-None-Match` header lists an ETag. Ignores `W/` and quotes. */
@@ -24,17 +16,16 @@ export function listsEtag(header: string, etag: string): boolean {
     .some((tag) => tag.trim().replace(/^W\//, '').replaceAll('"', '') === etag)
 }
 
-/** Says in a sentence which condition does not hold. Returns null if all hold. `found` is null for a key without a value. */
-export function unmetCondition(conditions: Conditions, found: Validators | null): string | null {
-  const { ifMatch, ifNoneMatch, unmodifiedSinceMs = Infinity } = conditions
-  if (found === null)
+/** Says in a sentence which condition does not hold. Returns null if all hold. `etag` is null for a key without a value. */
+export function unmetCondition(
+  { ifMatch, ifNoneMatch }: Conditions,
+  etag: string | null
+): string | null {
+  if (etag === null)
     return ifMatch === undefined ? null : 'the If-Match condition has failed: the key has no value'
-  const { etag, modifiedMs } = found
   const unmet = (header: string) =>
     `the ${header} condition has failed: the key has the ETag "${etag}"`
   if (ifMatch !== undefined && !listsEtag(ifMatch, etag)) return unmet('If-Match')
-  // HTTP dates have whole seconds.
-  if (modifiedMs - (modifiedMs % 1000) > unmodifiedSinceMs) return unmet('If-Unmodified-Since')
   return ifNoneMatch !== undefined && listsEtag(ifNoneMatch, etag) ? unmet('If-None-Match') : null
 }
 

@@ -261,12 +261,13 @@ function missingTtl(): AnnealError {
 /** A checksum of what the client has asked for. The command itself would not do, because it has the bucket's TTL, which may change. */
 function fingerprintOf(operation: string, request: CommandRequest): number {
   const { conditions = {}, ttlSeconds, by, contentType, meta, value = noBytes } = request
-  const { ifMatch, ifNoneMatch, unmodifiedSinceMs } = conditions
+  const { ifMatch, ifNoneMatch } = conditions
   const fields = [
     operation,
     ifMatch,
     ifNoneMatch,
-    unmodifiedSinceMs,
+    // Stored receipts have fingerprints with this unused slot.
+    null,
     ttlSeconds,
     by?.toString(),
     contentType,

@@ -162,9 +162,9 @@ function conditional(
   return {
     name,
     isReadOnly: false,
-    apply(current, argument, { nowMs, modifiedMs }) {
+    apply(current, argument, { nowMs }) {
       const reader = new ByteReader(argument)
-      const unmet = unmetConditionIn(reader, current, modifiedMs)
+      const unmet = unmetConditionIn(reader, current)
       return unmet === null
         ? change(current, reader, nowMs)
         : { result: resultOf('precondition_failed', unmet) }
@@ -173,18 +173,13 @@ function conditional(
 }
 
 /** Reads the conditions that `argumentOf` has written, and says which of them does not hold. Returns null if all hold. */
-export function unmetConditionIn(
-  reader: ByteReader,
-  current: CurrentValue | null,
-  modifiedMs: number
-): string | null {
+export function unmetConditionIn(reader: ByteReader, current: CurrentValue | null): string | null {
   const bits = reader.uint8()
   const conditions = {
     ifMatch: bits & 1 ? reader.string() : undefined,
-    ifNoneMatch: bits & 2 ? reader.string() : undefined,
-    unmodifiedSinceMs: bits & 4 ? Number(reader.string()) : undefined
+    ifNoneMatch: bits & 2 ? reader.string() : undefined
   }
-  return unmetCondition(conditions, current && { etag: String(current.revision), modifiedMs })
+  return unmetCondition(conditions, current && String(current.revision))
 }
 
 /** Starts an argument: one bit for each condition that is given, and then their texts. */

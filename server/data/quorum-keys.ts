@@ -4,12 +4,7 @@ import { hash64 } from '../../core/hash.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
-import {
-  latestTimeOf,
-  liveVersions,
-  type Version,
-  type Versions
-} from '../../storage/versions/version.ts'
+import { liveVersions, type Version, type Versions } from '../../storage/versions/version.ts'
 import { covers, emptyVector } from '../../storage/versions/version-vector.ts'
 import type {
   Content,
@@ -195,11 +190,7 @@ export function checkConditions(
   view: KeyView
 ): void {
   onConditionRead?.(view)
-  const modifiedMs = latestTimeOf(view.siblings)
-  const unmet = unmetCondition(
-    conditions,
-    view.state === 'found' ? { etag: view.etag, modifiedMs } : null
-  )
+  const unmet = unmetCondition(conditions, view.state === 'found' ? view.etag : null)
   if (unmet !== null) throw new AnnealError('precondition_failed', unmet)
 }
 

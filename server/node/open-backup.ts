@@ -19,7 +19,6 @@ import { ScheduledBackup } from '../../backup/scheduled-backup.ts'
 import { backupFailed } from '../../backup/target/target.ts'
 import { noBytes, toHex } from '../../core/bytes.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
-import { unfinishedFieldLevel } from '../../core/feature-level.ts'
 import { findById, idsOf } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { names } from '../../core/wording.ts'
@@ -228,8 +227,7 @@ function restoreMembersOf({ ports, network }: BackupNeeds, own: SliceWorker): Re
     progress: () => restoreProgress.get(soleKey) ?? null,
     saveProgress(progress) {
       const savedMs = Math.max(progress.savedMs, (restoreProgress.get(soleKey)?.savedMs ?? 0) + 1)
-      const isPacked = cluster.featureLevel < unfinishedFieldLevel
-      return exchange(restoreProgress.put(soleKey, { ...progress, savedMs, isPacked }))
+      return exchange(restoreProgress.put(soleKey, { ...progress, savedMs, isPacked: false }))
     }
   }
 }

@@ -124,13 +124,12 @@ class ChangingKey {
 
   async #run(command: Submission): Promise<CommandResult> {
     const { change, argument, identity } = command
-    const { value, revision, timeMs: modifiedMs, intent: held } = this.state
+    const { value, revision, intent: held } = this.state
     const current = value && { ...value, revision }
     const effect = await change.apply(current, argument, {
       nowMs: this.#nowMs,
       key: this.#round.key.key,
       revision,
-      modifiedMs,
       intent: held?.bytes ?? null,
       newToken: this.#newRevision
     })

@@ -23,8 +23,6 @@ interface Circumstances {
   readonly key: Uint8Array
   /** The revision of the key's last write, which may be a delete. 0 if the key has no row. */
   readonly revision: bigint
-  /** The cluster's time at that write. */
-  readonly modifiedMs: number
   /** The key's intent. It is null for a function that passes none. */
   readonly intent: Uint8Array | null
   /** Returns a number that no other call for this key returns, and that is not 0. Call it at most once, and only to set an intent. */

@@ -2,11 +2,7 @@
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
 import { ByteWriter, equalBytes, noBytes, ownBytes } from '../../core/bytes.ts'
 import { checkInput, DecodeError, tryDecode } from '../../core/errors.ts'
-import {
-  featureLevelProblem,
-  latestFeatureLevel,
-  oldestFeatureLevel
-} from '../../core/feature-level.ts'
+import { featureLevelProblem, latestFeatureLevel } from '../../core/feature-level.ts'
 import { messageBytesMax } from '../../core/limits.ts'
 import type { Channel, Clock, Connection, RandomSource } from '../../core/ports.ts'
 import {
@@ -38,7 +34,7 @@ import { checkClock } from './request-codec.ts'
 export const spokenVersions = { protocolVersion: 18, featureLevelMax: latestFeatureLevel }
 
 /** The earliest release whose nodes can share a cluster with this one. */
-export const oldestPeerRelease = '0.8.0'
+export const oldestPeerRelease = '0.9.0'
 
 export const handshakeTimeoutMs = 5000
 export const unknownProtocol =
@@ -247,8 +243,6 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
     ...self,
     clusterId,
     featureLevel: cluster.featureLevel,
-    // For 0.8.0 peers: they refuse a greeting without it.
-    featureLevelMin: oldestFeatureLevel,
     seeds,
     nonce,
     secretDigests: acceptedKeys(keys).map(({ greeting }) => greeting(nonce))

@@ -10,11 +10,11 @@ import { makeDirectory } from '../../storage/leveldb/level.ts'
  * A node writes the new forms only at `latestFeatureLevel`, and the directory gets this number only then.
  * `test/processes/upgrade/stored-forms.test.ts` checks that. Format 1 had no format file.
  */
-export const directoryFormat = 13
+export const directoryFormat = 14
 /** The format of the last release that lacks `latestFeatureLevel`. A directory keeps it while its node may go back to that release. */
-const lastReleaseFormat = 12
+const lastReleaseFormat = 13
 /** The format of the forms that this release writes at any level. */
-const oldestLevelFormat = 12
+const oldestLevelFormat = 13
 /** The format of releases 0.3.0 and 0.4.0. This release reads all forms from this one on. */
 const oldestFormat = 8
 

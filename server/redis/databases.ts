@@ -212,7 +212,6 @@ export class Databases {
       key,
       nowMs: Math.floor(clock.now()),
       revision: 0n,
-      modifiedMs: 0,
       intent: null,
       newToken: () => 0n
     }

@@ -25,7 +25,7 @@ type State = readonly [seconds: number, ...findings: string[]]
 const calm: State = [15 * minutes]
 /** The program keeps the version number of the last release until the next one is made. */
 const mixed = version === lastRelease.name ? [] : ['the members run mixed versions: OLD, NEW']
-const heldBy = (nodes: string) => `the feature level stays at 3 because of ${nodes}`
+const heldBy = (nodes: string) => `the feature level stays at 4 because of ${nodes}`
 const outgrown =
   'cluster.expectedNodes of n1, n2, n3 and n4 is too low for 4 hosts: if as many hosts as it expects lose their disks, they can bootstrap a second cluster'
 

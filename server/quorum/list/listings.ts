@@ -254,7 +254,6 @@ export class Listings {
     { key, agreed, rows = [] }: Candidate
   ): Promise<PageEntry | null> {
     const { range, r, sloppy, withDead, withDetails, deadline } = paging
-    // For 0.8.0 peers: they send small rows in the place of details.
     const whole = agreed && paging.valueMemory ? wholeOf(agreed) : null
     if (agreed !== null && (!withDetails || whole !== null || agreed.headers.length > 0)) {
       const { live: isLive, valueBytes: bytes, headers, objectHash } = agreed

@@ -73,19 +73,14 @@ token=$(anneal token create life --role write)
 [ "$(keys '' --request PUT --data kept | grep -c 204)" -eq 50 ]
 eventually is_whole 3
 
-step 'the new chart refuses to cut off the clients of an open cluster, and to replace old pods while one is down'
+step 'the new chart refuses to cut off the clients of an open cluster'
 is_refused networkPolicy.clients --dry-run=server --set auth.enabled=false
 apply --dry-run=server --set auth.enabled=false --set-json 'networkPolicy.clients=[]'
-take_first_pod_down
-is_refused 'only 2 of 3 pods are ready'
-kubectl uncordon machine
-kubectl wait statefulset/anneal --for 'jsonpath={.status.readyReplicas}=3' --timeout 300s
-eventually is_whole 3
 
 step 'the update of the chart upgrades one pod at a time, and all keys can be read meanwhile'
 while_reading deploy
 eventually is_whole 3
-has_latest_level() { anneal status --all | grep 'feature level 4'; }
+has_latest_level() { anneal status --all | grep 'feature level 5'; }
 eventually has_latest_level
 
 step 'a fourth pod joins'

@@ -147,9 +147,8 @@ async function assertBacksUp(t: TestContext, node: ServerProcess, otherProgram: 
   try {
     await Promise.all([run(node.program, node, 'backup', 'create', target), other.start()])
     await run(otherProgram, other, 'backup', 'verify', target)
-    // Transactions run during the backup. Only the new release asks for consent to that.
-    const consent = otherProgram === newProgram ? ['--allow-torn'] : []
-    await run(otherProgram, other, 'backup', 'restore', target, ...consent)
+    // Transactions run during the backup.
+    await run(otherProgram, other, 'backup', 'restore', target, '--allow-torn')
     assert.deepEqual(await valuesOf(clientOf(other), 'missed', 'n1'), [largeValue])
     for (const bucket of ['siblings', 'lww', 'crdt', 'consistent'])
       assert.deepEqual(await valuesOf(clientOf(other), bucket, 'old-0'), ['{"key":"old-0"}'])

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../../deploy/release/manifest.ts'
 
 /** The present code must be able to share a cluster with this release. It changes only when the work on a new release begins. */
-export const lastRelease = { name: '0.8.0', commit: '1ff9a4b7a249de04f9d04ab5837e6e3805ad7be2' }
+export const lastRelease = { name: '0.9.0', commit: '6e4734095b6e90afe7aa7d09fb55b23b772aab3f' }
 
 /** The releases that cannot share a cluster with this one, and what a node of this one says about their nodes. */
 export const earlierReleases = [
@@ -34,6 +34,12 @@ export const earlierReleases = [
     name: '0.7.0',
     commit: '3c487b3db1a1607b03c997a66e2912725c4e5e21',
     reason: /runs release 0\.7\.0, which cannot share a cluster .* each release in turn/
+  },
+  {
+    name: '0.8.0',
+    commit: '1ff9a4b7a249de04f9d04ab5837e6e3805ad7be2',
+    // The node that is dialed first gives its reason.
+    reason: /runs release 0\.8\.0, which cannot share a cluster|upgrade all nodes to each release/
   }
 ]
 

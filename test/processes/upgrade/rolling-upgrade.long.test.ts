@@ -123,7 +123,7 @@ for (const { name, commit, reason } of earlierReleases) {
       node.program = oldProgram
       await assert.rejects(
         node.start(),
-        /has format \d+, and this release reads|follows only level [123]/
+        /has format \d+, and this release reads|follows only level [1-4]/
       )
       // The later releases have the present format of backups.
       if (name !== '0.3.0' && name !== '0.4.0') return

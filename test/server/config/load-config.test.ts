@@ -64,7 +64,7 @@ test('precedence is flags, variables, file, defaults', async () => {
 test('every setting can be given by every one of its variables', () => {
   const texts = new Map([
     ['cluster.partitions', '512'],
-    ['cluster.maxFeatureLevel', '3'],
+    ['cluster.maxFeatureLevel', '4'],
     ['replication.regions', 'eu=3,us=2'],
     ['replication.regionBatchMs', '50'],
     ['backup.target', '/backups'],

@@ -129,11 +129,3 @@ test('a setting runs it as a batch, which is counted and reported', async (t) =>
     return /^note +transactions +n1 has run 2 Redis transactions/m.test(stdout)
   })
 })
-
-test('at the feature level of the last release, a value that its intents cannot hold is refused', async (t) => {
-  const { send } = await startOne(t, 'cluster.maxFeatureLevel=3')
-  assert.equal((await send(...multi('INCR a', 'SET b 1 EX 100'))).at(-1), '*2 :1 +OK')
-  const [, refusal, ...rest] = await send('SETRANGE a 300000 x', 'RENAME a b', 'STRLEN a', 'GET b')
-  assert.match(refusal ?? '', /^-NOTAPPLIED .*feature level 4/)
-  assert.deepEqual(rest, [':300001', '1'])
-})

@@ -1,16 +1,6 @@
 {{- if and .Release.IsInstall (lt (int .Values.replicas) (int .Values.initialReplicas)) }}
 {{- fail "replicas is less than initialReplicas, so the cluster would never bootstrap; set both to the same number" }}
 {{- end }}
-{{- /* For 0.8.0 peers: their hook does not wait for a pod that is down, and a new hook reaches a running pod too late. */}}
-{{- $hook := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-hooks" .Release.Name) | dig "data" "pre-stop.ts" "" }}
-{{- if and $hook (not (contains "isNeeded" $hook)) }}
-{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- $ready := dig "status" "readyReplicas" 0 $live | int }}
-{{- $wanted := dig "spec" "replicas" 0 $live | int }}
-{{- if and (gt $ready 0) (lt $ready $wanted) }}
-{{- fail (printf "only %d of %d pods are ready, so this upgrade could stop the quorum; bring the others back first, with the installed chart if they need other values" $ready $wanted) }}
-{{- end }}
-{{- end }}
 {{- /* The probes need neither a token nor a client certificate, and the kubelet does not verify the node's. */}}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled }}
 apiVersion: apps/v1

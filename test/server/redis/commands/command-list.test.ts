@@ -55,7 +55,6 @@ test('a transaction asks for room for its replies before it waits for a script',
   const circumstances = {
     nowMs: 1,
     revision: 1n,
-    modifiedMs: 0,
     intent: null,
     newToken: () => 0n,
     key: Buffer.from('k')

@@ -31,7 +31,6 @@ export class LocalKey {
     const circumstances = {
       nowMs,
       revision,
-      modifiedMs: 0,
       intent: null,
       newToken: () => 0n,
       key: Buffer.from('k')

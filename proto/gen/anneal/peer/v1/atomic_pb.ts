@@ -150,14 +150,14 @@ export type TransactRequest_Part = Message<"anneal.peer.v1.TransactRequest.Part"
   ttlMs: number;
 
   /**
-   * The value keeps the expiry of the value that `if_match` names. For 0.8.0 peers: they ignore this, and apply `ttl_ms`.
+   * The value keeps the expiry of the value that `if_match` names.
    *
    * @generated from field: bool keeps_expiry = 9;
    */
   keepsExpiry: boolean;
 
   /**
-   * The key loses its metadata. It is sent from feature level 4 on.
+   * The key loses its metadata.
    *
    * @generated from field: bool clears_meta = 10;
    */
