@@ -29,7 +29,9 @@ export function openJobArchive(
     throw new AnnealError('bad_parameter', 'give a target, or set backup.target on the node')
   }
   // The request's credentials and the node's are never mixed, or a request could send the node's to its own endpoint.
-  const credentials = target.startsWith('s3:') ? (request.s3 ?? s3AccessOf(environment)) : undefined
+  // A request without an endpoint means Amazon, whatever the node's profile says.
+  const requested = request.s3 && { endpoint: undefined, ...request.s3 }
+  const credentials = target.startsWith('s3:') ? (requested ?? s3AccessOf(environment)) : undefined
   const s3 = credentials && withCaBundle(credentials, environment, readFile)
   const plain = openArchive({ target, s3 }, signal, ports)
   // Only the operator or the cluster's own record may waive the key. An attacker can forge the files in the target.

@@ -17,6 +17,14 @@ export interface S3Access {
 
 export type AwsVariables = Readonly<Record<string, string | undefined>>
 
+/** The variables that name the store. The first one that is set counts. Other S3 tools use the last two. */
+export const endpointVariables = [
+  'AWS_ENDPOINT_URL_S3',
+  'AWS_ENDPOINT_URL',
+  'AWS_S3_ENDPOINT',
+  'AWS_ENDPOINT'
+]
+
 /** Reads the usual `AWS_*` variables. Errors: `bad_parameter`. */
 export function s3AccessOf(env: AwsVariables): S3Access {
   // A file of variables with the line ends of Windows leaves a carriage return in each.
@@ -25,7 +33,7 @@ export function s3AccessOf(env: AwsVariables): S3Access {
   const secretAccessKey = read('AWS_SECRET_ACCESS_KEY')
   const sessionToken = read('AWS_SESSION_TOKEN')
   const region = read('AWS_REGION') || read('AWS_DEFAULT_REGION')
-  const endpoint = read('AWS_ENDPOINT_URL_S3') || read('AWS_ENDPOINT_URL')
+  const endpoint = endpointVariables.map(read).find(Boolean)
   const pathStyle = read('AWS_S3_FORCE_PATH_STYLE')?.toLowerCase()
   if (pathStyle && pathStyle !== 'true' && pathStyle !== 'false')
     throw new AnnealError('bad_parameter', 'AWS_S3_FORCE_PATH_STYLE must be true or false')
@@ -83,6 +91,8 @@ export function checkS3Access({
     endpoint !== undefined &&
     !(/^https?:\/\/[^@?#]+$/.test(endpoint) && URL.canParse(endpoint))
   ) {
-    refuse('AWS_ENDPOINT_URL must be a URL such as https://s3.example.com, without credentials')
+    refuse(
+      'the endpoint in AWS_ENDPOINT_URL, AWS_ENDPOINT or the AWS profile must be a URL such as https://s3.example.com, without credentials'
+    )
   }
 }

@@ -2,6 +2,7 @@ import { resolve } from 'node:path'
 import type { ArchiveAccess } from '../../backup/open-archive.ts'
 import {
   type AwsVariables,
+  endpointVariables,
   type S3Access,
   s3AccessOf,
   withCaBundle
@@ -34,8 +35,7 @@ interface BackupFlags {
 
 const keyVariables = ['ANNEAL_BACKUP__KEY', 'ANNEAL_BACKUP__KEY_FILE']
 const storeVariables = [
-  'AWS_ENDPOINT_URL',
-  'AWS_ENDPOINT_URL_S3',
+  ...endpointVariables,
   'AWS_PROFILE',
   'AWS_DEFAULT_PROFILE',
   'AWS_ACCESS_KEY_ID',
@@ -185,7 +185,7 @@ async function accessOf(
   const s3 = isUrl ? await s3AccessHere(terminal.env) : {}
   const { accessKeyId, secretAccessKey } = s3
   const hasKeys = accessKeyId && secretAccessKey
-  if (isUrl && !hasKeys && !options.local) checkNamesNoStore(terminal.env)
+  if (isUrl && !hasKeys && !options.local) checkNamesNoStore(terminal.env, s3)
   return {
     target: target === undefined || isUrl ? target : resolve(target),
     key: options.unencrypted ? undefined : keyOf(options, terminal.env),
@@ -198,8 +198,9 @@ async function accessOf(
  * Refuses variables that choose a store or an account, if the node cannot get them. Without both keys it would use its own
  * store, and it never sends its own credentials to the endpoint of a request.
  */
-function checkNamesNoStore(env: AwsVariables): void {
+function checkNamesNoStore(env: AwsVariables, { endpoint }: S3Access): void {
   const given = storeVariables.filter((name) => env[name])
+  if (given.length === 0 && endpoint !== undefined) given.push('an endpoint in its AWS profile')
   if (given.length === 0) return
   throw usageExit(
     `this shell has ${names(given)}, but the node would use its own S3 store, because it gets these settings only together with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Set both, or unset the others to use the store of the node. \`list\` and \`verify\` also take --local`

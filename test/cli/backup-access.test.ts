@@ -1,4 +1,7 @@
 import assert from 'node:assert/strict'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { test } from 'node:test'
 import { sendProblem, startFakeNode } from './fake-node.ts'
 import { run } from './fake-terminal.ts'
@@ -24,4 +27,12 @@ test('a backup command sends the store and the key that its variables name, or i
   const key = 'k'.repeat(32)
   assert.equal((await bodyOf('/backups', { ANNEAL_BACKUP__KEY: key })).key, key)
   assert.equal(await bodyOf('/backups', { ANNEAL_BACKUP__KEY: '' }), null)
+
+  assert.equal(await bodyOf('s3://backups/shop', { AWS_ENDPOINT: s3.endpoint }), null)
+  const folder = await mkdtemp(join(tmpdir(), 'anneal-profile-'))
+  t.after(() => rm(folder, { recursive: true }))
+  await writeFile(join(folder, 'config'), `[default]\nendpoint_url = ${s3.endpoint}\n`)
+  t.mock.property(process, 'env', { HOME: folder, AWS_CONFIG_FILE: join(folder, 'config') })
+  assert.equal(await bodyOf('s3://backups/shop', {}), null)
+  assert.deepEqual((await bodyOf('s3://backups/shop', keys)).s3, s3)
 })

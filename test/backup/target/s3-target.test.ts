@@ -159,3 +159,22 @@ test('the profile gives the region and the addressing style, unless variables do
   const given = s3AccessOf({ AWS_REGION: 'eu-west-1', AWS_S3_FORCE_PATH_STYLE: 'TRUE' })
   assert.deepEqual(await withProfile(given), { region: 'eu-west-1', pathStyle: true })
 })
+
+test('the endpoint comes from a variable, or else from the profile', async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), 'anneal-profile-'))
+  t.after(() => rm(folder, { recursive: true }))
+  const file = join(folder, 'config')
+  t.mock.property(process, 'env', { HOME: folder, AWS_CONFIG_FILE: file })
+  const [meant, other] = ['http://127.0.0.1:1', 'http://127.0.0.1:2']
+  const forS3 = `s3 =\n  endpoint_url = ${meant}`
+  const profiles = [
+    `endpoint_url = ${meant}`,
+    `endpoint_url = ${other}\n${forS3}`,
+    `endpoint_url = ${other}\nservices = own\n[services own]\n${forS3}`
+  ]
+  for (const profile of profiles) {
+    await writeFile(file, `[default]\n${profile}\n`)
+    assert.equal((await withProfile(s3AccessOf({}))).endpoint, meant, profile)
+  }
+  assert.equal((await withProfile(s3AccessOf({ AWS_ENDPOINT: other }))).endpoint, other)
+})
