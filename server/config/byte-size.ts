@@ -1,5 +1,7 @@
+import { decimalPattern } from '../../core/typed-text.ts'
+
 /** Sizes such as "16 MiB", "512Mi" or "1 GB", in any letter case. A bare "M" is refused, because it is binary for Docker and decimal for Kubernetes. */
-export const byteSizePattern = '^([0-9]+(?:\\.[0-9]+)?) *(?:[Bb]|([KMGTkmgt])(?:[Bb]|([Ii])[Bb]?))$'
+export const byteSizePattern = `^(${decimalPattern}) *(?:[Bb]|([KMGTkmgt])(?:[Bb]|([Ii])[Bb]?))$`
 
 const byteUnits = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
 

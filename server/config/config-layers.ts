@@ -4,15 +4,9 @@ import { closestMatch } from 'leven'
 import { LineCounter, parseDocument, visit } from 'yaml'
 import { messageOf } from '../../core/errors.ts'
 import { redact, shownSecretFile } from '../../core/redaction.ts'
+import { hasThousandsPoint, thousandsPointAdvice } from '../../core/typed-text.ts'
 import type { ConfigProblem } from './config-error.ts'
-import {
-  checkValue,
-  groups,
-  mayHaveThousandsPoint,
-  type Setting,
-  settings,
-  settingsByPath
-} from './settings.ts'
+import { checkValue, groups, type Setting, settings, settingsByPath } from './settings.ts'
 
 export type Environment = Readonly<Record<string, string | undefined>>
 /** Returns the text of a file. The message of its error gives the reason, without the path. */
@@ -117,13 +111,17 @@ export function fileLayer(path: string, readFile: ReadFile): Layer {
   const report = (message: string) => layer.report('--config', source, message)
   const content = tryRead(path, readFile, (why) => report(`${path} cannot be read: ${why}`))
   if (content === null) return layer
-  const root = parseYaml(content, report)
+  // The library ends no line at a bare carriage return, so a comment would hide the settings after it.
+  const root = parseYaml(content.replaceAll(/\r\n?/g, '\n'), report)
   if (root instanceof Map) readGroup(layer, '', root, source)
   else if (root !== null) report('must be a map of settings, such as "node: {id: n1}"')
   return layer
 }
 
-/** A number or a boolean of YAML, with its text. A name such as 007 or 1.10 must stay as it is written. */
+/**
+ * A number, a boolean or a null of YAML, with its text. A name such as 007 or 1.10 must stay as it is written, and `null` differs
+ * from no value.
+ */
 class WrittenScalar {
   readonly value: unknown
   readonly text: string | undefined
@@ -159,7 +157,10 @@ function parseYaml(content: string, report: (message: string) => void): unknown 
   if (errors.length > 0) return null
   visit(document, {
     Scalar(place, scalar) {
-      const isConverted = typeof scalar.value === 'number' || typeof scalar.value === 'boolean'
+      const isConverted =
+        typeof scalar.value === 'number' ||
+        typeof scalar.value === 'boolean' ||
+        (scalar.value === null && scalar.source !== '')
       if (place === 'value' && isConverted)
         scalar.value = new WrittenScalar(scalar.value, scalar.source)
     }
@@ -179,10 +180,17 @@ function readGroup(layer: Layer, prefix: string, map: Map<unknown, unknown>, sou
     const setting = settingsByPath.get(path)
     const members = groups.get(path)
     const isMap = value instanceof Map
-    if (setting !== undefined) {
+    if (setting?.protects && value === null) {
+      layer.report(
+        path,
+        source,
+        'is empty; give it a value, in quotes if it begins with # or &, or remove the line'
+      )
+    } else if (setting !== undefined) {
       const isText =
         value instanceof WrittenScalar &&
-        (setting.kind === 'text' || mayHaveThousandsPoint(value.text ?? ''))
+        value.value !== null &&
+        (setting.kind === 'text' || hasThousandsPoint(value.text ?? ''))
       layer.set(setting, isText ? value.text : plainOf(value), source)
     } else if (members === undefined) {
       const isTopGroup = isMap && !path.includes('.')
@@ -192,7 +200,7 @@ function readGroup(layer: Layer, prefix: string, map: Map<unknown, unknown>, sou
       else layer.reportUnknown(path, plainOf(value), source, settingsByPath)
     } else if (isMap) {
       readGroup(layer, `${path}.`, value, source)
-    } else if (value !== null) {
+    } else if (plainOf(value) !== null) {
       const shown = members.some((member) => member.secret) ? 'the value' : show(plainOf(value))
       const names = members.map((member) => member.path.slice(path.length + 1)).join(', ')
       layer.report(path, source, `${shown} is not allowed; it is a group that takes ${names}`)
@@ -255,8 +263,10 @@ class Layer {
     this.sources.set(path, source)
     const checked = checkValue(setting, given)
     const shown = secret ? 'the value (not shown)' : show(given)
+    const isAmount = ['number', 'bytes', 'duration'].includes(setting.kind)
+    const cause = isAmount && hasThousandsPoint(shown) ? `: ${thousandsPointAdvice}` : ''
     if (checked.ok) this.values.set(path, checked.value)
-    else this.report(path, source, `${shown} is not allowed; it takes ${allowed}`)
+    else this.report(path, source, `${shown} is not allowed${cause}; it takes ${allowed}`)
   }
 
   /** Reports an unknown name and suggests a known one. Hides the value if it may be a misplaced secret. */

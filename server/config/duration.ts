@@ -1,3 +1,5 @@
+import { decimalPattern } from '../../core/typed-text.ts'
+
 const unitMs: Readonly<Record<string, number>> = {
   ms: 1,
   s: 1000,
@@ -8,7 +10,7 @@ const unitMs: Readonly<Record<string, number>> = {
   w: 604_800_000
 }
 /** A capital M might mean a month, so it is no unit. */
-const part = '([0-9]+(?:\\.[0-9]+)?) *(ms|min|m|[sShHdDwW])'
+const part = `(${decimalPattern}) *(ms|min|m|[sShHdDwW])`
 
 /** Durations such as "500ms", "90 s", "1.5h" or "1h30m". */
 export const durationPattern = `^(?:${part} *)+$`

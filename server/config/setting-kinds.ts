@@ -27,6 +27,8 @@ interface ValueType<Value> {
   readonly nullable?: true
   /** The value is never shown, and may come from its own file. */
   readonly secret?: true
+  /** Without a value, the node lacks a protection. So a file must not leave it empty, as a template does for an unset variable. */
+  readonly protects?: true
   /** Carries the TypeScript type of the values. Only a `SettingDefinition` has it at run time. */
   readonly default?: Value
 }
@@ -71,10 +73,13 @@ function string(allowed: string, keywords: object): ValueType<string> {
 }
 
 const textLength = { minLength: 1, maxLength: 4096 }
-export const path = string(`a path (${unexpandedPathAdvice})`, {
-  ...textLength,
-  not: { pattern: unexpandedPathPattern }
-})
+export const path: ValueType<string> = {
+  ...string(`a path (${unexpandedPathAdvice})`, {
+    ...textLength,
+    not: { pattern: unexpandedPathPattern }
+  }),
+  protects: true
+}
 
 /** The type of a secret. It rejects invalid UTF-8, which arrives as U+FFFD and would make different secrets equal. */
 export const secret: ValueType<string> = {
@@ -82,7 +87,8 @@ export const secret: ValueType<string> = {
     ...textLength,
     pattern: '^(?![\\s\\p{Cf}]*$)[^\\ufffd]*$'
   }),
-  secret: true
+  secret: true,
+  protects: true
 }
 
 /** YAML reads a name such as 1 as a number. It counts as it is written. */
@@ -150,13 +156,13 @@ export const originList: ValueType<readonly string[]> = {
   }
 }
 
-export const backupTarget = string(
-  'an absolute path or s3://bucket/prefix, without ~ or a variable such as $HOME',
-  {
+export const backupTarget: ValueType<string> = {
+  ...string('an absolute path or s3://bucket/prefix, without ~ or a variable such as $HOME', {
     not: { pattern: unexpandedPathPattern },
     pattern: '^(/|s3://\\w[\\w.-]*(/[^?#@]*)?$)'
-  }
-)
+  }),
+  protects: true
+}
 export const backupKey: ValueType<string> = {
   ...secret,
   allowed: 'a random text of at least 32 characters',

@@ -1,5 +1,6 @@
 import { Check } from 'typebox/schema'
 import { getOrCreate } from '../../core/maps.ts'
+import { hasThousandsPoint } from '../../core/typed-text.ts'
 import { formatByteSize, parseByteSize } from './byte-size.ts'
 import { parseDurationMs } from './duration.ts'
 import { type Config, configSchema } from './schema.ts'
@@ -86,17 +87,12 @@ export function checkValue(setting: Setting, given: unknown): { ok: boolean; val
   return { ok: Check(setting.jsonSchema, value), value }
 }
 
-/** Whether the point in a number such as 10.000 may separate its thousands. */
-export function mayHaveThousandsPoint(text: string): boolean {
-  return /^[1-9]\d{0,2}\.\d{3}$/.test(text)
-}
-
 /** Returns NaN for a malformed size or duration, and any other malformed text as it is. */
 function parseText({ kind, nullable }: Setting, text: string): unknown {
   const word = text.toLowerCase()
   if (nullable && word === 'null') return null
   const isNumber =
-    /^-?(\d+|\d*\.\d+)$/.test(text) && (kind === 'fraction' || !mayHaveThousandsPoint(text))
+    /^-?(\d+|\d*\.\d+)$/.test(text) && (kind === 'fraction' || !hasThousandsPoint(text))
   switch (kind) {
     case 'text':
       return text

@@ -20,6 +20,10 @@ const equivalents = [
   ['storage: {memory: 512Mi}', 'storage: {memory: 536870912}'],
   ['storage: {memory: 1gib}', 'storage: {memory: 1073741824}'],
   ['repair: {intervalMs: 1h30m}', 'repair: {intervalMs: 5400000}'],
+  ['# Settings\rnode:\r  id: a\r', 'node: {id: a}'],
+  ['repair: {intervalMs: 0.500s}', 'repair: {intervalMs: 500}'],
+  ['repair: {intervalMs: 1086.400s}', 'repair: {intervalMs: 1086400}'],
+  ['backup: {key: null, target: ~}\ntls: null\nlog:\nstorage: {memory: }', ''],
   ['log: {level: DEBUG}', 'log: {level: debug}'],
   ['hints: {enabled: "False"}', 'hints: {enabled: false}'],
   ['\ufeffnode:\r\n  id: a \r\n\r\n', 'node: {id: a}']
@@ -73,4 +77,29 @@ test('a path in quotes, a point between thousands, a no-break space and an empty
 test('the variables of AWS may end in a carriage return', () => {
   const saved = { AWS_ACCESS_KEY_ID: 'id\r', AWS_SECRET_ACCESS_KEY: 'key\r', AWS_REGION: 'eu\r' }
   assert.deepEqual(s3AccessOf(saved), { accessKeyId: 'id', secretAccessKey: 'key', region: 'eu' })
+})
+
+test('a file that leaves a secret, a certificate or the target of backups empty is refused', () => {
+  const names = [
+    'backup.key',
+    'backup.target',
+    'cluster.secret',
+    'http.auth.rootTokenFile',
+    'tls.ca'
+  ]
+  for (const name of names) {
+    for (const line of [`${name}:`, `${name}: #abc`, `${name}: &abc`, `{${name}}`])
+      assert.throws(() => load(line), /is empty; give it a value/, line)
+  }
+})
+
+test('an amount whose point may separate thousands is refused with any unit', () => {
+  for (const time of ['86.400s', '1h 1.500 ms'])
+    assert.throws(() => load(`hints: {maxAgeMs: ${time}}`), /may separate thousands/)
+  assert.throws(() => load('limits: {maxValueBytes: 1.024 KiB}'), /may separate thousands/)
+})
+
+test('a path in typographic quotes is refused', () => {
+  for (const path of ['“/data”', '„/data“', '‘/data’', '«/data»', '\u200b/data'])
+    assert.throws(() => load(`node: {data: ${path}}`), /or removes quotes/, path)
 })
