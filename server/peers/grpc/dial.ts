@@ -66,6 +66,11 @@ const channelOptions: ChannelOptions = {
 }
 
 const connectionLost = 'the connection was lost'
+/**
+ * Each call takes a stream id, and HTTP/2 has none above 2^31. Without ids every call fails, although the connection stays open.
+ * The margin is for the calls that gRPC has yet to begin.
+ */
+const streamIdMax = 2 ** 31 - 2 ** 20
 
 const closedStream: OutgoingStream = {
   ended: Promise.resolve(),
@@ -137,6 +142,7 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
   }
 
   call(method: DescMethod, request: Uint8Array, options: CallOptions): Promise<Uint8Array> {
+    this.#closeIfUsedUp()
     if (this.isClosed) return Promise.reject(new CallError('lost', 'the connection is closed'))
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>()
     const end = (error: CallError) => {
@@ -162,6 +168,7 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
 
   /** On the wire, all streaming methods look alike. */
   open(method: DescMethod, options: CallOptions): OutgoingStream {
+    this.#closeIfUsedUp()
     if (this.isClosed) return closedStream
     const call = this.#client.makeBidiStreamRequest(
       pathOf(method),
@@ -187,6 +194,12 @@ export class GrpcClientConnection extends ClosableConnection implements Outgoing
       finish: () => void call.end(),
       cancel: () => end(new CallError('lost', 'the call was cancelled'))
     }
+  }
+
+  /** The link replaces a closed connection at once, and sends its requests again. */
+  #closeIfUsedUp(): void {
+    if ((this.#session?.state.nextStreamID ?? 0) > streamIdMax)
+      this.close('the connection has used up its stream ids')
   }
 
   #useSession(session: Http2Session): void {

@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
+import type { ClientHttp2Session, ClientHttp2Stream } from 'node:http2'
 import { type AddressInfo, createServer } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import { messageOf } from '../../../../core/errors.ts'
 import type { DialStep, Transport } from '../../../../core/ports.ts'
 import type { LookUp } from '../../../../server/peers/grpc/name-table.ts'
 import { createGrpcTransport } from '../../../../server/peers/grpc/transport.ts'
+import { probeMethod } from '../../../../server/peers/requests.ts'
 import { peerEndpoint } from '../../tls/certificates.ts'
-import { admit, connect, echo, noDialEvents } from './connect.ts'
+import { admit, connect, echo, noDeadline, noDialEvents } from './connect.ts'
 
 const loopback: LookUp = async () => ['127.0.0.1']
 
@@ -105,3 +108,27 @@ test('at a remembered IP address, the certificate must still have the name', asy
   assert.equal(await outcomeOf(transport, `localhost:${port}`), 'open')
   assert.match(await outcomeOf(transport, `other.test:${port}`), /certificate is refused/)
 })
+
+for (const channel of ['small', 'bulk'] as const) {
+  test(`a ${channel} connection closes before it runs out of stream ids`, async (context) => {
+    const transport = createGrpcTransport({ tls: null })
+    const listener = await transport.listen('127.0.0.1:0', (one) => void admit(one, echo))
+    context.after(() => listener.close())
+    const sessions: ClientHttp2Session[] = []
+    const note = (message: unknown) =>
+      sessions.push((message as { stream: ClientHttp2Stream }).stream.session as ClientHttp2Session)
+    subscribe('http2.client.stream.created', note)
+    context.after(() => unsubscribe('http2.client.stream.created', note))
+    const connection = await connect(transport, listener.address, channel)
+    context.after(() => connection.close('done'))
+    const echoAt = async (streamId: number) => {
+      sessions[0]?.setNextStreamID(streamId)
+      const stream = connection.open(probeMethod, noDeadline)
+      await stream.send(Buffer.from('ping'))
+      return String(await stream.receive())
+    }
+    assert.equal(await echoAt(2 ** 30 + 1), 'ping')
+    await assert.rejects(echoAt(2 ** 31 - 41), { code: 'lost' })
+    assert.match(await connection.closed, /used up its stream ids/)
+  })
+}
