@@ -3,7 +3,7 @@ import { memoryBudget } from './memory-budget.ts'
 import type { Config } from './schema.ts'
 
 /** A value in flight exists several times: as a body, an object, a message and a row. */
-const copiesInFlight = 4
+export const copiesInFlight = 4
 /** The size limit of a key does not follow the budget, because all replicas must agree on it. */
 const objectBytesDefault = 16 * mebi
 

@@ -2,7 +2,11 @@
 import { setFlagsFromString } from 'node:v8'
 import type { ResourceLimits } from 'node:worker_threads'
 import { mebi } from '../../core/limits.ts'
-import type { MemoryBudget } from '../config/memory-budget.ts'
+import { type MemoryBudget, memoryBudget } from '../config/memory-budget.ts'
+import { copiesInFlight } from '../config/object-bytes.ts'
+import type { Config } from '../config/schema.ts'
+
+type HeapSettings = Pick<Config, 'limits' | 'storage'>
 
 /**
  * Values pass through a node as Buffers, whose bytes lie outside the heap. By default V8 starts a full collection after every
@@ -19,13 +23,26 @@ export function collectorFlagsOf({ lazyHeapBytes }: MemoryBudget): string[] {
 }
 
 /**
+ * Returns the limit of the old heap. If Buffers count towards it, V8 caps them and the heap together at twice that limit, and runs
+ * full collections back to back beyond the cap. So the cap covers the whole budget, and twice what other settings add to it.
+ */
+function oldHeapLimitOf({ limits, storage }: HeapSettings, budget: MemoryBudget): number {
+  if (budget.lazyHeapBytes === 0) return budget.oldHeapBytes
+  // A row cache brings a cache of values of at most its size.
+  const addedBytes =
+    copiesInFlight * (limits.maxInFlightBytes ?? 0) + 2 * (storage.rowCacheBytes ?? 0)
+  return Math.max(budget.oldHeapBytes, budget.totalBytes / 2) + addedBytes
+}
+
+/**
  * Sets the flags for the threads that start afterwards, and returns the limits for the node's thread. A V8 that does not know a
  * flag reports that on the standard error, and goes on.
  */
-export function prepareHeap(budget: MemoryBudget): ResourceLimits {
+export function prepareHeap(settings: HeapSettings): ResourceLimits {
+  const budget = memoryBudget(settings.storage)
   for (const flag of collectorFlagsOf(budget)) setFlagsFromString(flag)
   return {
     maxYoungGenerationSizeMb: Math.floor(budget.youngHeapBytes / mebi),
-    maxOldGenerationSizeMb: Math.floor(budget.oldHeapBytes / mebi)
+    maxOldGenerationSizeMb: Math.floor(oldHeapLimitOf(settings, budget) / mebi)
   }
 }

@@ -1,7 +1,6 @@
 import { once } from 'node:events'
 import { join } from 'node:path'
 import { MessageChannel, type MessagePort, Worker, workerData } from 'node:worker_threads'
-import { memoryBudget } from '../config/memory-budget.ts'
 import type { Config } from '../config/schema.ts'
 import type { SettingsInForce } from '../config/settings-loader.ts'
 import { prepareHeap } from './heap-options.ts'
@@ -38,7 +37,7 @@ export async function runNodeThread(
   const { config, assignment } = start
   // Makes all files of the node private, LevelDB's too. A worker thread cannot set the mask.
   process.umask(0o077)
-  const resourceLimits = prepareHeap(memoryBudget(config.storage))
+  const resourceLimits = prepareHeap(config)
   const { port1: relay, port2: port } = new MessageChannel()
   const worker = new Worker(join(packageRoot, 'bin', 'anneal.js'), {
     argv: ['start'],
