@@ -8,6 +8,7 @@ import type { TlsListener } from '../config/tls-settings.ts'
 import { describeShown } from './certificate-path.ts'
 import type { CredentialFiles } from './credential-files.ts'
 import { type Credentials, shortReasonOf } from './credentials.ts'
+import { takeBuffered } from './take-buffered.ts'
 
 export interface TlsEndpointOptions {
   readonly listener: TlsListener
@@ -81,7 +82,7 @@ export class TlsEndpoint {
       socket.unshift(first)
       if (first[0] === handshakeRecord) {
         // A stream shows its end only when all its bytes have been read.
-        const hello: Buffer = socket.read(socket.readableLength)
+        const hello = takeBuffered(socket)
         takeTurn(() => {
           if (socket.readableEnded) socket.destroy()
           if (socket.destroyed) return false

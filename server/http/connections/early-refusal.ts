@@ -7,6 +7,7 @@ import type { Socket } from 'node:net'
 import { setImmediate as nextTick } from 'node:timers/promises'
 import { abandonedStatus, partyOf, queueIsFull } from '../../gateway/admission-ticket.ts'
 import type { Gateway } from '../../gateway/gateway.ts'
+import { takeBuffered } from '../../tls/take-buffered.ts'
 import { problemOf, problemType } from '../problem.ts'
 import { connectionOf, credentialOn } from './http-connection.ts'
 import { closingResponse, endWith } from './malformed-request.ts'
@@ -70,7 +71,7 @@ export async function screenConnection(
   // The socket was accepted in a poll, so the next one reads it.
   await nextTick()
   await nextTick()
-  const first: Buffer | null = socket.read(socket.readableLength)
+  const first = takeBuffered(socket)
   const head = first?.toString('latin1', 0, headBytes) ?? ''
   const operation = operationOf(head)
   if (first !== null && operation !== null && isSwamped) {

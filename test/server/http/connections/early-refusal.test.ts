@@ -1,8 +1,12 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer } from 'node:net'
 import { test } from 'node:test'
+import { setImmediate as nextTick } from 'node:timers/promises'
 import { Ticket } from '../../../../server/gateway/admission-ticket.ts'
 import type { Gateway } from '../../../../server/gateway/gateway.ts'
 import type { GatewayOperation } from '../../../../server/gateway/request-treatments.ts'
+import { screenConnection } from '../../../../server/http/connections/early-refusal.ts'
 import { openGroup } from '../../../../server/process/fair-share.ts'
 import type { Party } from '../../../../server/process/party-usage.ts'
 import { RawConnection } from '../../../support/raw-connection.ts'
@@ -68,6 +72,19 @@ test('a swamped node refuses the first request for a key, and keeps the connecti
   }
   assert.match(await (await open(get('/livez', 'Connection: close\r\n'))).closed(), /ok\n$/)
   assert.equal(read.mock.callCount(), 0)
+})
+
+test('a delayed node ends a connection whose end has arrived together with its request', async (t) => {
+  const { gateway } = await serve(t, 2 ** 24, async () => nothing)
+  const server = createServer({ allowHalfOpen: true }).listen(0, '127.0.0.1')
+  t.after(() => server.close())
+  await once(server, 'listening')
+  const client = connect((server.address() as AddressInfo).port, '127.0.0.1').end(get('/kv/b/k'))
+  const [socket] = await once(server, 'connection')
+  t.after(() => [client, socket].map((one) => one.destroy()))
+  const push = t.mock.method(socket, 'push')
+  while (push.mock.calls.at(-1)?.arguments[0] !== null) await nextTick()
+  assert.equal(await screenConnection(gateway, socket), false)
 })
 
 test('a node without a queue runs the request of a client that has closed only its sending side', async (t) => {
