@@ -7,6 +7,7 @@ import { describe, type TestContext, test } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
 import { openBatchChain } from '../../../storage/leveldb/batch-chain.ts'
 import { DatabaseDirectory } from '../../../storage/leveldb/database-directory.ts'
+import { checkFiles } from '../../../storage/leveldb/files/check-files.ts'
 import { checkTable } from '../../../storage/leveldb/files/check-table.ts'
 import { readLevelManifest } from '../../../storage/leveldb/files/manifest.ts'
 import { openSyncedFile } from '../../../storage/leveldb/files/synced-file.ts'
@@ -165,6 +166,26 @@ test('a flipped bit in any byte of a table is found, except in the padding of it
     await writeFile(table, intact.with(at, byte ^ (1 << (at % 8))), { flag: 'r+' })
     await assert.rejects(checkTable(table, intact.length), areFilesDamaged, `byte ${at}`)
   }
+})
+
+test('a start condenses a long manifest, and LevelDB finds all rows with it', async (t) => {
+  const { files, directory } = await written(t)
+  const { database } = await files.open()
+  // Each table brings its first and its last key into the manifest.
+  const keys = Array.from({ length: 48 }, (_, i) => `o a${i % 3} ${'long '.repeat(20_000)}`)
+  for (const key of keys) {
+    await put(database, key, 8)
+    await database.levels?.compact({ from: Buffer.from('o'), to: Buffer.from('p') }, Infinity)
+  }
+  await database.close()
+  const long = await readLevelManifest(directory)
+  await checkFiles(directory, Infinity)
+  const short = await readLevelManifest(directory)
+  assert.ok(short.intactBytes < long.intactBytes / 2, `${short.intactBytes} of ${long.intactBytes}`)
+  assert.deepEqual([short.tables, short.log], [long.tables, long.log])
+  const reopened = (await files.open()).database
+  for (const key of [...keys, ballot, 'o 6']) assert.ok(await has(reopened, key))
+  await reopened.close()
 })
 
 test('large tables and a long manifest pass the check, also while LevelDB compacts', async (t) => {
