@@ -9,6 +9,9 @@ export const gibi = 1024 * mebi
 /** The largest value that is stored in the row of its key. A larger one is a "large value" and has a row of its own. */
 export const inlineValueBytesMax = 4 * kibi
 
+/** A larger row does not travel with a listing, and a job that looks at many rows keeps no part of it in memory. */
+export const smallRowBytesMax = 16 * kibi
+
 /** Hard ceiling for `limits.maxValueBytes`. */
 export const valueBytesCeiling = 64 * mebi
 

@@ -242,12 +242,13 @@ export class AntiEntropyReplica {
     const isLeft = ([index]: [number, ShippedRow]) => outcomes[index] === undefined
     // Rows that find no room wait for the disk. A refusal would make the session ship their partition again.
     for (let left = [...rows.entries()].filter(isLeft), waits = 0; ; waits++) {
-      const keys = keysOf(left.map(([, row]) => row))
-      const taken = await store.withManyRows(keys, 'transfer', () =>
-        Promise.allSettled(left.map(load))
-      )
-      const failed = taken.find((one) => one.status === 'rejected')
-      if (failed !== undefined) {
+      for (const some of batches(left, store.rowsAtOnce)) {
+        const keys = keysOf(some.map(([, row]) => row))
+        const taken = await store.withManyRows(keys, 'transfer', () =>
+          Promise.allSettled(some.map(load))
+        )
+        const failed = taken.find((one) => one.status === 'rejected')
+        if (failed === undefined) continue
         await Promise.allSettled(outcomes)
         throw failed.reason
       }

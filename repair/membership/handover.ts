@@ -362,13 +362,15 @@ export async function compareRows(store: Store, rows: readonly LeftoverRow[]): P
     checkInput(bucket.length <= 0xffff, 'a bucket name is too long')
     return { key: keyOf(bucket, key), dots: decodeDots(dots), rank }
   })
-  const keys = theirs.map(({ key }) => key)
-  const known = await store.withManyRows(keys, 'compare', () =>
-    theirs.map(({ key, dots, rank }) => {
-      const held = unlessDamaged(() => store.read(key)?.versions) ?? []
-      return dots.every((dot) => isKnown(held, { dot, timeMs: rank }, modeOf(key)))
-    })
-  )
+  const isHeld = ({ key, dots, rank }: (typeof theirs)[number]) => {
+    const held = unlessDamaged(() => store.read(key)?.versions) ?? []
+    return dots.every((dot) => isKnown(held, { dot, timeMs: rank }, modeOf(key)))
+  }
+  const known: boolean[] = []
+  for (const some of batches(theirs, store.rowsAtOnce)) {
+    const keys = some.map(({ key }) => key)
+    known.push(...(await store.withManyRows(keys, 'compare', () => some.map(isHeld))))
+  }
   await store.written()
   return known
 }

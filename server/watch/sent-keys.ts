@@ -31,6 +31,8 @@ export class SentKeys {
   readonly #mode: ConflictMode
   /** The least recently read key comes first. */
   readonly #sent = new Map<string, Sent>()
+  /** The sum of `weightOf` over all keys. */
+  #weight = 0
   #nextExpiryMs = never
   #isComplete = true
 
@@ -69,20 +71,18 @@ export class SentKeys {
     const read = withoutExpiredValues(versions, nowMs).map(withoutValue)
     const expiresAtMs = Math.min(...view.siblings.map((version) => version.expiresAtMs || never))
     this.#nextExpiryMs = Math.min(this.#nextExpiryMs, expiresAtMs)
-    this.#sent.delete(key)
-    this.#sent.set(key, {
-      etag: view.etag,
-      versions: merge(earlier, read, this.#mode),
-      expiresAtMs
-    })
+    const sent = { etag: view.etag, versions: merge(earlier, read, this.#mode), expiresAtMs }
+    this.#forget(key)
+    this.#sent.set(key, sent)
+    this.#weight += weightOf(sent)
   }
 
-  /** Forgets the oldest keys beyond `countMax`, except the pinned ones. */
+  /** Forgets the oldest keys beyond `countMax`, except the pinned ones. A key counts once for each of its siblings. */
   trim(countMax: number, pinned: { has(key: string): boolean }): void {
     for (const key of this.#sent.keys()) {
-      if (this.#sent.size <= countMax) return
+      if (this.#weight <= countMax) return
       if (pinned.has(key)) continue
-      this.#sent.delete(key)
+      this.#forget(key)
       this.#isComplete = false
     }
   }
@@ -98,4 +98,15 @@ export class SentKeys {
     }
     return expired
   }
+
+  #forget(key: string): void {
+    const sent = this.#sent.get(key)
+    if (sent === undefined) return
+    this.#sent.delete(key)
+    this.#weight -= weightOf(sent)
+  }
+}
+
+function weightOf({ versions }: Sent): number {
+  return Math.max(1, versions.length)
 }

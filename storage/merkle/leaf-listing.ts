@@ -1,6 +1,7 @@
 import { compareBytes } from '../../core/bytes.ts'
 import { digestBytes } from '../../core/hash.ts'
-import { sliceRowsMax } from '../../core/limits.ts'
+import { sliceRowsMax, smallRowBytesMax } from '../../core/limits.ts'
+import { batches } from '../../core/lists.ts'
 import { unlessDamaged } from '../rows/damage.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import type { Row } from '../rows/row-codec.ts'
@@ -8,14 +9,14 @@ import { rowOnly } from '../rows/row-loader.ts'
 import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Slice } from '../rows/staged-rows.ts'
 import type { Store } from '../rows/store.ts'
-import type { Versions } from '../versions/version.ts'
+import { type Versions, withoutValue } from '../versions/version.ts'
 import { LeafSums } from './leaf-sums.ts'
 import type { MerkleTree } from './merkle-tree.ts'
 import type { LeafPlace, MerkleTrees } from './merkle-trees.ts'
 
 interface ListedRow {
   readonly key: ObjectKey
-  /** Without large values. */
+  /** Their values and metadata may be missing. */
   readonly versions: Versions
   readonly objectHash: Uint8Array
   readonly entryDigest: Uint8Array
@@ -96,7 +97,7 @@ export interface CandidateListing extends LeafCandidates {
  * Looks up the candidates of some leaves. The sums of a leaf are additive, so its remainder needs no other row. A candidate
  * whose row has vanished or reverted on the disk leaves a remainder that no other replica has.
  */
-export function lookUpCandidates(
+export async function lookUpCandidates(
   store: Store,
   trees: MerkleTrees,
   leaves: readonly LeafCandidates[]
@@ -113,12 +114,24 @@ export function lookUpCandidates(
     const remainder = tree.distrusted.has(leaf) ? null : sums.toBytes().subarray(-digestBytes)
     return { partition, leaf, candidates, entries, remainder }
   }
-  const keys = leaves.flatMap(({ candidates }) => candidates)
-  return store.withManyRows(keys, 'compare', () => leaves.map(lookUp))
+  const listings: CandidateListing[] = []
+  for (const some of batches(leaves, store.rowsAtOnce, ({ candidates }) => candidates.length)) {
+    const keys = some.flatMap(({ candidates }) => candidates)
+    listings.push(...(await store.withManyRows(keys, 'compare', () => some.map(lookUp))))
+  }
+  return listings
 }
 
-function listedRowOf(trees: MerkleTrees, key: ObjectKey, { versions, objectHash }: Row): ListedRow {
-  return { key, versions, objectHash, entryDigest: trees.entryDigest(key.row, objectHash) }
+function listedRowOf(trees: MerkleTrees, key: ObjectKey, row: Row): ListedRow {
+  const { versions, objectHash, objectBytes } = row
+  const entryDigest = trees.entryDigest(key.row, objectHash)
+  if (objectBytes.length <= smallRowBytesMax) return { key, versions, objectHash, entryDigest }
+  return {
+    key,
+    versions: versions.map(withoutValue),
+    objectHash: new Uint8Array(objectHash),
+    entryDigest
+  }
 }
 
 function listingOf(tree: MerkleTree, leaf: number, entries: ListedRow[]): LeafListing {

@@ -8,7 +8,7 @@ export type RowReadResult = Buffer | null | Error
 
 interface PointRead {
   readonly key: Buffer
-  /** The expected size of the row, or 0 if it is small. */
+  /** The expected size of the row, or 0 if it is unknown. */
   readonly bytes: number
   /** The tick does not wait for this read. */
   readonly isBackground: boolean
@@ -22,6 +22,11 @@ interface QueuedRead {
 
 /** A call takes no further row once it expects this many bytes. */
 const bytesPerCallMax = mebi
+/** The rows that a job loads together should have at most this many bytes. */
+const bytesAtOnceMax = 8 * mebi
+const rowsAtOnceMin = 8
+/** Each row that is read shrinks the expected size of a row by this factor, so it halves after about 700 small rows. */
+const rowBytesDecay = 0.999
 
 /**
  * Returns how many reads may run at once, given the value of `UV_THREADPOOL_SIZE`. A quarter of the pool stays free, so
@@ -45,11 +50,18 @@ export class DiskReads {
   readonly #scans: (() => void)[] = []
   #inFlight = 0
   #scansInFlight = 0
+  /** The size of the largest recent row. A row has the small values of all its siblings, and its size is unknown until it is read. */
+  #rowBytes = 0
 
   constructor(database: Database, rounds: ReadRounds, inFlightMax: number) {
     this.#database = database
     this.#rounds = rounds
     this.#inFlightMax = inFlightMax
+  }
+
+  /** How many rows a job should load together, judging by the recent ones. It may be infinite. */
+  get rowsAtOnce(): number {
+    return Math.max(rowsAtOnceMin, Math.floor(bytesAtOnceMax / this.#rowBytes))
   }
 
   /** Reads one row. Calls `done` once, and never synchronously. */
@@ -60,7 +72,9 @@ export class DiskReads {
   /** Reads many rows for background work. The calls count as scans, so the point reads of clients do not queue behind them. */
   async getAll(keys: readonly Buffer[]): Promise<RowReadResult[]> {
     const read = (some: Buffer[]) => this.scan(() => readTogether(this.#database, some))
-    return (await Promise.all(Array.from(batches(keys, keysPerCallMax), read))).flat()
+    const results = (await Promise.all(Array.from(batches(keys, keysPerCallMax), read))).flat()
+    for (const result of results) if (result instanceof Buffer) this.#noteRow(result)
+    return results
   }
 
   /** Runs `read`, which may use one thread at a time, as soon as a thread is free. */
@@ -99,7 +113,7 @@ export class DiskReads {
     while (this.#points.length > 0 && this.#inFlight < this.#inFlightMax) {
       let count = 0
       for (let bytes = 0; count < keysMax && bytes < bytesPerCallMax; count++) {
-        bytes += this.#points[count]?.read.bytes ?? 0
+        bytes += this.#points[count]?.read.bytes || this.#rowBytes
       }
       void this.#call(this.#points.splice(0, count))
     }
@@ -115,8 +129,14 @@ export class DiskReads {
     this.#startPoints()
     for (const [i, { read, round }] of reads.entries()) {
       this.#rounds.noteAnswer(round)
-      read.done(results[i] ?? null)
+      const result = results[i] ?? null
+      if (read.bytes === 0 && result instanceof Buffer) this.#noteRow(result)
+      read.done(result)
     }
+  }
+
+  #noteRow({ length }: Buffer): void {
+    this.#rowBytes = Math.max(length, this.#rowBytes * rowBytesDecay)
   }
 }
 

@@ -11,6 +11,7 @@ import { merge } from '../../../storage/versions/merge.ts'
 import {
   decodeForeignObject,
   decodeObject,
+  encodeObject,
   valueBytesOf
 } from '../../../storage/versions/object-codec.ts'
 import {
@@ -31,6 +32,8 @@ import { detailsOf, headersOf, isInRange, type ListedRow, orderOf } from './loca
 
 /** A page ends once its keys and their details have this many bytes. */
 const pageBytesMax = 4 * mebi
+/** The memory that each further sibling of an entry takes, beside its metadata. */
+const siblingBytes = 512
 
 export interface PageEntry {
   readonly key: Buffer
@@ -131,8 +134,11 @@ export class Listings {
           const some = nextCandidates(candidates, next, request.limit - entries.length)
           const found = await Promise.all(some.map((one) => this.#decide(paging, one)))
           for (const entry of found) if (entry !== null) entries.push(entry)
-          for (const { key, agreed } of some)
-            bytes += key.length + (request.withDetails ? (agreed?.headers.length ?? 0) : 0)
+          for (const [i, { key, agreed }] of some.entries()) {
+            const { versions = [] } = found[i] ?? {}
+            bytes += key.length + siblingBytes * Math.max(0, versions.length - 1)
+            if (request.withDetails) bytes += agreed?.headers.length || metaBytesOf(versions)
+          }
           next += some.length
           last = some.at(-1)?.key ?? last
           const isFull = entries.length === request.limit || bytes >= pageBytesMax
@@ -277,9 +283,16 @@ export class Listings {
       const isWanted =
         paging.valueMemory !== undefined && valueBytesOf(versions) <= inlineValueBytesMax
       const small = isWanted ? versions : null
-      return { key, isLive: true, bytes, versions: detailsOf(versions), whole: small, digest: null }
+      return {
+        key,
+        isLive: true,
+        bytes,
+        versions: copyOf(detailsOf(versions)),
+        whole: small,
+        digest: null
+      }
     }
-    const headers = withDead ? headersOf(versions) : []
+    const headers = withDead ? copyOf(headersOf(versions)) : []
     return {
       key,
       isLive: live.length > 0,
@@ -299,6 +312,15 @@ function nextCandidates(candidates: readonly Candidate[], first: number, countMa
     if (candidates[end]?.agreed === null) reads++
   }
   return candidates.slice(first, end)
+}
+
+/** Returns versions that do not keep the buffer of their row in memory. */
+function copyOf(versions: Versions): Versions {
+  return decodeObject(encodeObject(versions, 'row'))
+}
+
+function metaBytesOf(versions: Versions): number {
+  return sumOf(versions, ({ meta }) => sumOf(meta, ([name, value]) => name.length + value.length))
 }
 
 function isWhole({ versions, object }: ListedRow): boolean {

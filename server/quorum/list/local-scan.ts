@@ -1,5 +1,10 @@
 import { compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
-import { kibi, listLimitMax, messageBytesMax, sliceRowsMax } from '../../../core/limits.ts'
+import {
+  listLimitMax,
+  messageBytesMax,
+  sliceRowsMax,
+  smallRowBytesMax
+} from '../../../core/limits.ts'
 import { replicaGroupsOf } from '../../../ring/replica-groups.ts'
 import { allPartitions } from '../../../ring/ring.ts'
 import { unlessDamaged } from '../../../storage/rows/damage.ts'
@@ -22,8 +27,8 @@ export const servedAfterLoss = 2
 const uncountedMax = 4096
 /** The rows of a longer listing stay out of the row cache, so that an export does not evict the rows in use. */
 const cachedRowsMax = 128
-/** A larger row does not travel with a listing, and neither does one with a large value. */
-const smallRowBytesMax = 16 * kibi
+/** A scan loads this many rows first, which show how large its rows are. */
+const firstRowsMax = 32
 
 /** An entry of an answer. This node gives itself the `versions` of a row in the place of its `object`. */
 export interface ListedRow extends ListedKey {
@@ -115,8 +120,14 @@ async function listRows(
       rest,
       Math.min(sliceRowsMax, limit - counted + 1 + uncounted)
     )
-    const rows = await Promise.all(slice.keys.map(async (name) => load(name)))
+    const rows: (DescribedRow | null)[] = []
     for (const [i, name] of slice.keys.entries()) {
+      if (i === rows.length) {
+        const count = Math.min(store.rowsAtOnce, last.length === 0 ? firstRowsMax : sliceRowsMax)
+        rows.push(
+          ...(await Promise.all(slice.keys.slice(i, i + count).map(async (one) => load(one))))
+        )
+      }
       const row = rows[i]?.listed
       if (row) bytes += entryOverheadBytes + name.length + row.headers.length + row.object.length
       const isFull = (bytes > answerBytesMax && keys.length > 0) || smallBytes >= smallBytesMax
@@ -147,7 +158,8 @@ function describeRow(
   const live = liveVersions(versions, nowMs)
   const listed = {
     key: key.key,
-    objectHash,
+    // The hash is a view of the row, and would keep all of it in memory.
+    objectHash: objectBytes.length > smallRowBytesMax ? new Uint8Array(objectHash) : objectHash,
     live: live.length > 0,
     valueBytes: valueBytesOf(live),
     headers: withDead ? encodeObject(headersOf(versions), 'row') : noBytes,
