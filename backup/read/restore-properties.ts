@@ -61,9 +61,8 @@ export async function planProperties(
   const change = getsAll ? { maxKeys: null, maxBytes: null, ...wanted } : { type }
   const properties = getsAll ? wanted : { ...held, type }
   if (!isDeepStrictEqual(properties, wanted)) {
-    const losesSiblings = wanted.type === 'siblings' && properties.type !== 'siblings'
     job.note(
-      `${bucket} keeps its properties${losesSiblings ? ', so a key gets only its latest sibling' : ''}; --properties gives it those of the backup: ${JSON.stringify(wanted)}`
+      `${bucket} keeps its properties; --properties gives it those of the backup: ${JSON.stringify(wanted)}`
     )
   }
   const apply = isDeepStrictEqual(properties, held) ? null : destination.prepareChange(name, change)

@@ -373,7 +373,7 @@ class Restore {
     if (!skipDamaged) this.#checkIntact(manifest, passes)
     if (job.counts.failed > 0) {
       throw backupFailed(
-        `this cluster would refuse ${amount(job.counts.failed, 'key')}; nothing was restored. Raise its limits, or restore the rest with --skip-damaged`
+        `this cluster would refuse ${amount(job.counts.failed, 'key')}; nothing was restored. Raise its limits or choose another bucket, as the problems say, or restore the rest with --skip-damaged`
       )
     }
     const saved = savedPropertiesOf(manifest)

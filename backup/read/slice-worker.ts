@@ -306,6 +306,9 @@ class SliceRun {
     for (const key of keys) {
       const type = savedTypes.get(this.#order.request.bucket ?? key.bucket)
       try {
+        // Without `properties`, a bucket that was given a type keeps it.
+        if (!this.#order.request.properties)
+          checkKeepsSiblings(key, this.#destination.propertiesOf(key.bucket).type)
         this.#destination.checkLimits(this.#revive(key), type ?? defaultSavedProperties.type)
       } catch (thrown) {
         this.#countRefusal(key, thrown)
@@ -333,6 +336,7 @@ class SliceRun {
     this.#context.job.signal.throwIfAborted()
     if (this.#destination.generationOf(key.bucket) !== generation)
       throw bucketDroppedMeanwhile(key.bucket)
+    checkKeepsSiblings(key, properties.type)
     const revived = this.#revive(key)
     if (dryRun) {
       this.#destination.checkLimits(revived, properties.type)
@@ -374,6 +378,13 @@ class SliceRun {
     const versions = key.versions.map((one) => (isLive(one, nowMs) ? one : { ...one, expiresAtMs }))
     return { ...key, versions }
   }
+}
+
+/** Errors: `too_many_siblings` if a bucket of this type would keep only one of the key's values. */
+function checkKeepsSiblings({ versions }: BackedUpKey, type: BucketType): void {
+  if (versions.length === 1 || type === 'siblings') return
+  const message = `it has ${versions.length} siblings, and a bucket of the type ${type} keeps one value: restore it into a siblings bucket with --into`
+  throw new AnnealError('too_many_siblings', message)
 }
 
 /** Returns a digest that differs for any two backups. */

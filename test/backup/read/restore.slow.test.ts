@@ -264,6 +264,25 @@ test('expired values are counted, and come back on request', async () => {
   assert.equal(never?.expiresAtMs, 0)
 })
 
+test('a bucket that keeps one value refuses the siblings of a key, and takes the other keys on request', async () => {
+  const cluster = await empty()
+  for (const type of ['lww', 'consistent'] as const) {
+    await cluster.sim.settle(changeBucket(cluster.node('n1'), type, { type }))
+    const attempt = (more: RestoreBackupRequest) =>
+      finish(cluster, restore(cluster, { bucket: 'b', into: type, ...more }))
+    for (const dryRun of [true, false]) {
+      const { reason, problems } = await attempt({ dryRun })
+      assert.match(reason ?? '', /would refuse 1 key; nothing was restored/)
+      assert.match(problems.join(), /"twins": it has 3 siblings/)
+    }
+    assert.deepEqual(await textsOf(cluster, `${type}/empty`), [])
+    assert.match((await attempt({ skipDamaged: true })).reason ?? '', /refused 1 key/)
+    assert.deepEqual(await textsOf(cluster, `${type}/empty`), [''])
+    assert.deepEqual(await textsOf(cluster, `${type}/twins`), [])
+    await succeed(cluster, restore(cluster, { bucket: 'b', into: type, prefix: 'large' }))
+  }
+})
+
 test('a bucket that is in use gets the saved properties only on request', async () => {
   const cluster = await empty()
   const state = cluster.node('n1').cluster
