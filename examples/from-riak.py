@@ -31,7 +31,7 @@ def keys():
 
 def sibling(headers, body):
     meta = {name[12:]: text for name, text in headers.items() if name.lower().startswith("x-riak-meta-")}
-    return {"value": base64.b64encode(body).decode(), "contentType": headers["Content-Type"], "meta": meta}
+    return {"base64": base64.b64encode(body).decode(), "contentType": headers["Content-Type"], "meta": meta}
 
 def read(url):
     try:

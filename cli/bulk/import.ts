@@ -74,7 +74,7 @@ export function registerImport(program: CliCommand): void {
       '[file]',
       'the file, or a redis:// or rediss:// URL; read from stdin if it is - or omitted'
     )
-    .option('--into <bucket>', 'write to this bucket instead of the one in each line')
+    .option('--into <bucket>', 'write to this bucket instead; the lines must be of one bucket')
     .option('--if-absent', 'skip the keys that have a value')
     .addOption(reviveOption())
     .option(
@@ -210,6 +210,8 @@ async function importLines(
   const { into, ifAbsent, w, revive } = options
   const writer = new KeyWriter(client, { ifAbsent, w, report })
   const heldTypes = new Map<string, BucketType>()
+  /** The first bucket that a line has named. */
+  let source: string | undefined
 
   /** Gives an unused bucket the type that a line names, once. Returns the type that the bucket then has. */
   async function adoptType(bucket: string, named: BucketType): Promise<BucketType> {
@@ -228,6 +230,11 @@ async function importLines(
   }
 
   async function importLine(line: ParsedLine, number: number): Promise<void> {
+    source ??= line.bucket
+    if (into !== undefined && source !== (line.bucket ?? source)) {
+      await writer.finish()
+      throw secondBucketError(number, source, line.bucket)
+    }
     report.noteLine(line)
     const bucket = into ?? line.bucket
     if (bucket === undefined) {
@@ -267,6 +274,12 @@ async function importLines(
       await terminal.out(`${clearLine}${amount(report.counts.written, 'line')} imported\r`)
   }
   await writer.finish()
+}
+
+function secondBucketError(line: number, first = '', second = ''): CliExit {
+  return failedExit(
+    `--into takes the keys of one bucket, but line ${line} names ${printable(second)} after ${printable(first)}, and their keys could overwrite each other: import each bucket by itself`
+  )
 }
 
 /** A string that is longer than the body of a batch cannot be written. The first long line makes the import ask for that limit. */

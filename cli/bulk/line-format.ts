@@ -66,21 +66,16 @@ export function parseLine(bytes: Uint8Array): ParsedLine | null {
   }
   if (typeof key !== 'string') throw new BadLine('it needs a key, which is a string')
   if (siblings === undefined) {
-    // Many words happen to be base64. Only a line of `anneal get --json` is known to mean that.
-    if (single['value'] !== undefined && found !== true)
-      throw new BadLine(
-        'value does not say how it is encoded: name the field text for plain text, or base64 for bytes'
-      )
-    return { ...place, entry: { key, siblings: [siblingOf(single)] } }
+    return { ...place, entry: { key, siblings: [siblingOf(single, found === true)] } }
   }
   if (stray !== undefined) throw new BadLine(`a line with siblings has no field ${quoted(stray)}`)
   if (!Array.isArray(siblings) || siblings.length === 0 || siblings.length > siblingsCeiling) {
     throw new BadLine(`siblings must be a list of 1 to ${siblingsCeiling} entries`)
   }
-  return {
-    ...place,
-    entry: { key, siblings: siblings.map((one) => siblingOf(fieldsOf(one, 'a sibling'))) }
-  }
+  const values = siblings
+    .map((one) => fieldsOf(one, 'a sibling'))
+    .map((fields) => siblingOf(fields, found === true || fields['lastModified'] !== undefined))
+  return { ...place, entry: { key, siblings: values } }
 }
 
 /** The most JSON values in a line. This is twice what a key with the most siblings and metadata needs. */
@@ -98,8 +93,11 @@ function parseJson(bytes: Uint8Array): unknown {
   }
 }
 
-/** Checks the types. The node checks the limits, the times and the characters. */
-function siblingOf(fields: Fields): LineSibling {
+/**
+ * Checks the types. The node checks the limits, the times and the characters. Many words happen to be base64, so `value` means
+ * that only in the output of an export or of `anneal get --json`.
+ */
+function siblingOf(fields: Fields, isOwnOutput: boolean): LineSibling {
   const {
     value,
     base64 = value,
@@ -118,6 +116,10 @@ function siblingOf(fields: Fields): LineSibling {
       `${quoted(unknown)} is not a field of a value, which has text or base64, contentType, meta and expires`
     )
   }
+  if (value !== undefined && !isOwnOutput)
+    throw new BadLine(
+      'value does not say how it is encoded: name the field text for plain text, or base64 for bytes'
+    )
   if (value !== undefined && value !== base64) throw new BadLine('it has both value and base64')
   const entries = Object.entries(fieldsOf(meta, 'meta'))
   const sibling = {

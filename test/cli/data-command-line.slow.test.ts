@@ -156,6 +156,16 @@ test('put --if-absent is refused in a bucket that is not consistent', async () =
   assert.match((await anneal(n1, 'get', 'cli', 'claimed')).stderr, /no such key/)
 })
 
+test('import --into stops before the keys of a second bucket replace those of the first', async () => {
+  const stdin = ['carts', 'wishes']
+    .map((bucket) => JSON.stringify({ bucket, key: 'ada', text: bucket }))
+    .join('\n')
+  const { exitCode, stderr } = await run(['import', '--into', 'mixed', '--node', n1], { stdin })
+  assert.equal(exitCode, 1)
+  assert.match(stderr, /line 2 names wishes after carts.*\n.*imported 1 line/)
+  assert.equal((await anneal(n1, 'get', 'mixed', 'ada')).stdout, 'carts')
+})
+
 test('an unset variable or a misspelt bucket fails, and changes nothing', async () => {
   await anneal(n1, 'put', 'slips', 'ada', 'milk')
   const slips = [

@@ -36,7 +36,7 @@ async function readRiak(t: TestContext, listing: string) {
 
 test('the script for Riak keeps siblings, and skips deleted values', { skip }, async (t) => {
   const sibling = (text: string) => ({
-    value: btoa(text),
+    base64: btoa(text),
     contentType: 'text/plain',
     meta: { by: 'ada' }
   })

@@ -74,18 +74,21 @@ test('a line with too many JSON values is refused before it is parsed', () => {
   assert.equal(parseLine(Buffer.from(JSON.stringify({ key: 'k', text })))?.entry?.key, 'k')
 })
 
-test('a line without siblings must say how its value is encoded, unless `get --json` has printed it', () => {
+test('a line must say how its values are encoded, unless an export or `get --json` has printed it', () => {
   const textOf = (fields: object) =>
     String(
       parseLine(Buffer.from(JSON.stringify({ key: 'k', ...fields })))?.entry?.siblings[0]?.value
     )
-  assert.throws(() => textOf({ value: 'milk' }), /name the field text for plain text, or base64/)
+  for (const fields of [{ value: 'milk' }, { siblings: [{ value: 'milk' }], more: false }])
+    assert.throws(() => textOf(fields), /name the field text for plain text, or base64/)
   const value = btoa('milk')
   const forms = [
     { text: 'milk' },
     { base64: value },
-    { siblings: [{ value }] },
+    { siblings: [{ base64: value }] },
+    { siblings: [{ value, lastModified: '2026-01-31T12:00:00.000Z' }] },
+    { found: true, siblings: [{ value }] },
     { found: true, value }
   ]
-  assert.deepEqual(forms.map(textOf), Array(4).fill('milk'))
+  assert.deepEqual(forms.map(textOf), Array(6).fill('milk'))
 })
