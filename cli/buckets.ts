@@ -4,7 +4,7 @@ import { amount, roughDuration, showCount, showSize } from '../core/wording.ts'
 import { parseByteSize } from '../server/config/byte-size.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { printable, table } from './common/format.ts'
-import { quorumOption, timeToLive } from './common/options.ts'
+import { pointAdviceFor, quorumOption, timeToLive, wholeNumber } from './common/options.ts'
 import { requireConfirmation } from './common/require-confirmation.ts'
 
 type BucketOptions = Partial<BucketProperties> & { readonly reset?: boolean }
@@ -49,12 +49,12 @@ export function registerBucket(program: CliCommand): void {
     .option(
       '--max-keys <count>',
       'refuse all writes but deletes at this number of keys; none for no quota',
-      quota
+      keyQuota
     )
     .option(
       '--max-bytes <size>',
       'refuse all writes but deletes at this size, such as 10GiB; none for no quota',
-      quota
+      byteQuota
     )
     .option('--reset', 'reset ttl, r, w and the quotas to their defaults first')
   command.clusterAction(showOrChange)
@@ -96,10 +96,16 @@ async function showOrChange({ client, options, print }: Invocation<BucketOptions
 }
 
 /** Returns Infinity for `none`, because Commander does not pass null on. */
-function quota(text: string): number {
-  const amount = text === 'none' ? Infinity : parseByteSize(text.replace(/\d$/, '$&B'))
+function keyQuota(text: string): number {
+  return text === 'none' ? Infinity : wholeNumber(1, Number.MAX_SAFE_INTEGER)(text)
+}
+
+function byteQuota(text: string): number {
+  const amount = text === 'none' ? Infinity : parseByteSize(text.replace(/^\d+$/, '$&B'))
   if (amount) return amount
-  throw new InvalidArgumentError('It takes a whole number above 0, a size such as 10GiB, or none.')
+  throw new InvalidArgumentError(
+    `It takes a whole number above 0, a size such as 10GiB, or none.${pointAdviceFor(text)}`
+  )
 }
 
 function rowOf({ bucket, type, ttl, r, w, maxKeys, maxBytes }: NamedBucket): string[] {

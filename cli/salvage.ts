@@ -5,6 +5,7 @@ import type { SalvageReport, SalvageResult } from '../storage/leveldb/salvage/sa
 import { addCommand, type CliCommand } from './common/command.ts'
 import { failedExit } from './common/exit.ts'
 import { joinLines, printable } from './common/format.ts'
+import { directoryName } from './common/options.ts'
 
 export function registerSalvage(program: CliCommand): void {
   addCommand(program, 'salvage', {
@@ -13,7 +14,7 @@ export function registerSalvage(program: CliCommand): void {
       'Use it if the node may hold the last copy of some keys. It copies the readable rows into a new database and keeps the damaged one, so the disk needs room for both. Run it as the user that runs the node.',
     examples: ['salvage --data /var/lib/anneal']
   })
-    .requiredOption('--data <directory>', 'the data directory of the node')
+    .requiredOption('--data <directory>', 'the data directory of the node', directoryName)
     .action(async (flags: { readonly data: string }) => {
       const result = await salvage(resolve(flags.data))
       await program.terminal.out(joinLines(describeResult(result).map(printable)))

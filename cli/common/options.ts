@@ -1,17 +1,28 @@
 import { InvalidArgumentError, Option } from 'commander'
 import type { Quorum } from '../../client/index.ts'
-import { isUnexpandedPath, unexpandedPathAdvice } from '../../core/typed-text.ts'
+import {
+  decimalPattern,
+  hasThousandsPoint,
+  isUnexpandedPath,
+  thousandsPointAdvice,
+  unexpandedPathAdvice
+} from '../../core/typed-text.ts'
 import { quorumNames } from '../../ring/replication.ts'
 import { ttlSecondsMax } from '../../server/cluster/buckets/bucket-record.ts'
 import { parseByteSize } from '../../server/config/byte-size.ts'
 import { parseDurationMs } from '../../server/config/duration.ts'
+
+/** Returns a further sentence for the refusal of a number such as 86.400, or nothing. */
+export function pointAdviceFor(text: string): string {
+  return hasThousandsPoint(text) ? ` In ${text}, ${thousandsPointAdvice}.` : ''
+}
 
 /** Parses a duration such as `1h30m` into seconds. A bare number means seconds. */
 export function timeToLive(text: string): number {
   const seconds = /^\d+$/.test(text) ? Number(text) : (parseDurationMs(text) ?? NaN) / 1000
   if (Number.isInteger(seconds) && seconds <= ttlSecondsMax) return seconds
   throw new InvalidArgumentError(
-    'It takes a time such as 90s, 15m, 1h30m or 7d, at most 100 years, or 0 for never.'
+    `It takes a time such as 90s, 15m, 1h30m or 7d, at most 100 years, or 0 for never.${pointAdviceFor(text)}`
   )
 }
 
@@ -55,7 +66,9 @@ export function rateOption(): Option {
   return new Option('--rate <size>', meaning).argParser((text) => {
     const bytes = /^[0-9]+$/.test(text) ? Number(text) : parseByteSize(text)
     if (bytes !== null && bytes >= 1024 && bytes <= 2 ** 40) return bytes
-    throw new InvalidArgumentError('It takes a size from 1KiB to 1TiB, such as 10MiB.')
+    throw new InvalidArgumentError(
+      `It takes a size from 1KiB to 1TiB, such as 10MiB.${pointAdviceFor(text)}`
+    )
   })
 }
 
@@ -80,8 +93,8 @@ export function wholeNumber(min: number, max: number): (text: string) => number 
 export function secondsFrom(min: number): (text: string) => number {
   return (text) => {
     const value = Number(text)
-    if (text.trim() !== '' && value >= min && value <= 3600) return value
-    throw new InvalidArgumentError(`It takes a number from ${min} to 3600.`)
+    if (new RegExp(`^${decimalPattern}$`).test(text) && value >= min && value <= 3600) return value
+    throw new InvalidArgumentError(`It takes a number from ${min} to 3600.${pointAdviceFor(text)}`)
   }
 }
 

@@ -1,6 +1,7 @@
 import { addCommand, type CliCommand } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
+import { directoryName } from '../common/options.ts'
 import { historyShown, historyTable } from '../status/wording.ts'
 import { exitCodeFor } from './check.ts'
 import { checkCluster } from './check-cluster.ts'
@@ -19,7 +20,8 @@ export function registerDoctor(program: CliCommand): void {
   })
     .option(
       '--data <dir>',
-      'a directory on the disk to check (default: ANNEAL_DATA, or the current directory)'
+      'a directory on the disk to check (default: ANNEAL_DATA, or the current directory)',
+      directoryName
     )
     .option('--all', 'also list the checks that have passed, and the recent history')
     .clusterAction<{ data?: string; all?: true }>(async ({ client, options, print, terminal }) => {
