@@ -1,26 +1,31 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { isDeepStrictEqual } from 'node:util'
 import { hasCode } from '../../client/client-error.ts'
-import type { ChangeRequest, MembershipStatus } from '../../client/index.ts'
+import type { ChangeRequest, ChangeStep, MembershipStatus } from '../../client/index.ts'
+import { addSteps, stepsOf } from '../../ring/membership/steps.ts'
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, failedExit, isTransientError } from '../common/exit.ts'
 import { joinLines, printable } from '../common/format.ts'
 import { countMembers } from '../common/hosts.ts'
-import { painter } from '../common/terminal.ts'
+import { notify, painter } from '../common/terminal.ts'
 import { warningsError } from './commit.ts'
 import { isCommitted, isFinished } from './goal.ts'
 import { planSummary } from './plan.ts'
 import { readMembership, watchMembership } from './watch-membership.ts'
-import { nodeCommand, showWarnings } from './wording.ts'
+import { nodeCommand, showSteps, showWarnings } from './wording.ts'
 
 type ChangeCommand = Invocation<{ readonly force?: boolean }>
 
 const attemptsMax = 20
 /** Each attempt may pause this much longer than the last, so that concurrent changes stop colliding. */
 const backoffMs = 200
+/** How long another command may take from staging its steps to committing them. */
+const othersWait = { polls: 20, pollMs: 500 }
 
 /**
- * Stages and commits a request, and waits until it is carried out. Several commands may do this at once: one may
- * commit the steps of another, or supersede its change. So each round starts from what the cluster reports.
+ * Stages and commits a request, and waits until it is carried out. It commits no step that was staged before its own.
+ * Several commands may do this at once: one may commit the steps that another has staged at the same moment, or supersede its change.
+ * So each round starts from what the cluster reports.
  */
 export async function changeNow(invocation: ChangeCommand, request: ChangeRequest): Promise<void> {
   const first = await invocation.client.membership()
@@ -31,6 +36,7 @@ export async function changeNow(invocation: ChangeCommand, request: ChangeReques
     )
   }
   let membership = first
+  let hasStaged = false
   for (let attempt = 0; ; attempt++) {
     membership = await watchMembership(
       invocation,
@@ -49,11 +55,52 @@ export async function changeNow(invocation: ChangeCommand, request: ChangeReques
       const advice = `see ${nodeCommand('status', invocation.options)}`
       throw failedExit(`concurrent changes superseded this one ${attemptsMax} times; ${advice}`)
     }
+    const isStillStaged = hasStaged && membership.staged.some((step) => isOwn(step, request))
+    if (!isStillStaged && othersIn(membership, request).length > 0) {
+      membership = await awaitOthers(invocation, request, membership)
+      continue
+    }
+    hasStaged = true
     const hasCommitted = await tryCommit(invocation, request, membership)
     if (!hasCommitted) await sleep(Math.random() * backoffMs * (attempt + 1))
     membership = await readMembership(invocation)
   }
   await invocation.print(membership, () => outcome(request, first, membership))
+}
+
+function isOwn(step: ChangeStep, request: ChangeRequest): boolean {
+  return stepsOf(request).some((own) => isDeepStrictEqual(own, step))
+}
+
+/** Returns the staged steps that a commit of the request would carry out beside it. */
+function othersIn({ staged }: MembershipStatus, request: ChangeRequest): ChangeStep[] {
+  // The client's type of a step does not tell which fields each action has.
+  return addSteps(staged as Parameters<typeof addSteps>[0], stepsOf(request)).filter(
+    (step) => !isOwn(step, request)
+  )
+}
+
+/**
+ * Waits until the steps of others have changed, because they may be those of a concurrent command that is about to commit.
+ *
+ * Errors: CliExit if they stay.
+ */
+async function awaitOthers(
+  invocation: ChangeCommand,
+  request: ChangeRequest,
+  before: MembershipStatus
+): Promise<MembershipStatus> {
+  const { options, terminal } = invocation
+  const staged = `other steps are staged: ${showSteps(before.staged)}`
+  notify(terminal, `${staged}; waiting for their commit`)
+  for (let poll = 0; poll < othersWait.polls; poll++) {
+    await sleep(othersWait.pollMs)
+    const now = await readMembership(invocation)
+    if (!isDeepStrictEqual(othersIn(now, request), othersIn(before, request))) return now
+  }
+  throw failedExit(
+    `nothing was staged or committed, because ${staged}. Run ${nodeCommand('commit', options)} or ${nodeCommand('discard', options)} first, or add this step to them without --now`
+  )
 }
 
 /** Stages the request and commits it once. Returns false if the attempt should be repeated. */

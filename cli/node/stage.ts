@@ -70,7 +70,10 @@ export function registerStaging(node: CliCommand): void {
   const add = (name: keyof typeof helps) => addCommand(node, name, helps[name])
   const stages = (command: CliCommand, toRequest: ToRequest, force = 'with --now') => {
     command
-      .option('--now', 'commit all staged steps and wait for the end of the change')
+      .option(
+        '--now',
+        'commit this step and wait for the end of the change; refused while others are staged'
+      )
       .option('--force', `accept the warnings of the plan, ${force}`)
     command.clusterAction<StagingOptions>((invocation, ...args) =>
       stage(invocation, toRequest(args, invocation.options))

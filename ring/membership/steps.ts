@@ -4,7 +4,12 @@ import { compareById } from '../../core/order.ts'
 import { type Claimant, claimantOf } from '../claim/claimant.ts'
 import { type ChangeStep, includesMember, type Placement, setStep } from '../layout.ts'
 import type { Member } from '../member.ts'
-import { countedRegion, type Replication, unnamedRegion } from '../replication.ts'
+import {
+  countedRegion,
+  type ReplicaRequest,
+  type Replication,
+  unnamedRegion
+} from '../replication.ts'
 import { HostNames, isFurtherProcess } from './host-names.ts'
 import { type HostContext, stepsByNode } from './host-steps.ts'
 import { checkRegions, refuseChange, soleRegionOf, withCopies } from './region-steps.ts'
@@ -15,6 +20,37 @@ export interface AppliedSteps extends Pick<Placement, 'members' | 'replication'>
   readonly dead: readonly string[]
   /** The steps as they were applied, each about one node. */
   readonly steps: readonly ChangeStep[]
+}
+
+/** The steps that an operator asks for at once. */
+interface RequestedSteps {
+  readonly join?: readonly string[] | undefined
+  readonly leave?: readonly string[] | undefined
+  readonly remove?: readonly string[] | undefined
+  readonly replace?: Readonly<Record<string, string>> | undefined
+  readonly set?: Readonly<Record<string, Parameters<typeof setStep>[1]>> | undefined
+  readonly replicas?: ReplicaRequest | undefined
+  readonly force?: boolean | undefined
+}
+
+/** Translates a request into steps. Errors: `impossible_change` if it names a node twice. */
+export function stepsOf(request: RequestedSteps): ChangeStep[] {
+  const { join = [], leave = [], remove = [], replace = {}, set = {}, replicas, force } = request
+  const named = [...join, ...leave, ...remove, ...Object.entries(replace).flat()]
+  const twice = named.find((id, i) => named.indexOf(id) !== i)
+  if (twice !== undefined) {
+    refuseChange(`node ${twice} is named twice: give each node one step`)
+  }
+  return [
+    ...join.map((node): ChangeStep => ({ action: 'join', node })),
+    ...leave.map((node): ChangeStep => ({ action: 'leave', node })),
+    ...remove.map(
+      (node): ChangeStep => (force ? { action: 'remove', node, force } : { action: 'remove', node })
+    ),
+    ...Object.entries(replace).map(([node, by]): ChangeStep => ({ action: 'replace', node, by })),
+    ...Object.entries(set).map(([node, attributes]) => setStep(node, attributes)),
+    ...(replicas === undefined ? [] : [{ action: 'replicas', replicas } as const])
+  ]
 }
 
 /** Appends steps to the staged ones. A later step replaces an earlier one about the same thing, but the attributes of a node add up. */

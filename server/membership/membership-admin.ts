@@ -1,9 +1,9 @@
 import type { Static } from 'typebox'
 import { AnnealError, notReady } from '../../core/errors.ts'
 import { membersMax } from '../../core/limits.ts'
-import { type ChangeStep, type Placement, setStep } from '../../ring/layout.ts'
+import type { ChangeStep, Placement } from '../../ring/layout.ts'
 import { refuseChange } from '../../ring/membership/region-steps.ts'
-import { addSteps, restatesLayout } from '../../ring/membership/steps.ts'
+import { addSteps, restatesLayout, stepsOf } from '../../ring/membership/steps.ts'
 import { type Proposal, propose, proposeCancel } from '../../ring/membership/transitions.ts'
 import { countedRegion } from '../../ring/replication.ts'
 import { targetOf } from '../../ring/ring.ts'
@@ -353,24 +353,4 @@ function addressesIn(request: StageRequest): ReadonlyMap<string, string> {
   const problem =
     'a new peer address takes effect at once, and other steps are staged: send them separately'
   refuseChange(problem)
-}
-
-/** Translates a request into steps. Errors: `impossible_change` if it names a node twice. */
-function stepsOf(request: StageRequest): ChangeStep[] {
-  const { join = [], leave = [], remove = [], replace = {}, set = {}, replicas, force } = request
-  const named = [...join, ...leave, ...remove, ...Object.entries(replace).flat()]
-  const twice = named.find((id, i) => named.indexOf(id) !== i)
-  if (twice !== undefined) {
-    refuseChange(`node ${twice} is named twice: give each node one step`)
-  }
-  return [
-    ...join.map((node): ChangeStep => ({ action: 'join', node })),
-    ...leave.map((node): ChangeStep => ({ action: 'leave', node })),
-    ...remove.map(
-      (node): ChangeStep => (force ? { action: 'remove', node, force } : { action: 'remove', node })
-    ),
-    ...Object.entries(replace).map(([node, by]): ChangeStep => ({ action: 'replace', node, by })),
-    ...Object.entries(set).map(([node, attributes]) => setStep(node, attributes)),
-    ...(replicas === undefined ? [] : [{ action: 'replicas', replicas } as const])
-  ]
 }

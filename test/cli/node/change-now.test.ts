@@ -23,6 +23,14 @@ test('a watch ignores a node that has not heard of the change', async (t) => {
   assert.deepEqual([exitCode, JSON.parse(stdout)], [0, joined])
 })
 
+test('--now waits until a concurrent command has committed its staged step', async (t) => {
+  const busy = { ...waiting, staged: [{ action: 'leave', node: 'n2' }] }
+  const script = { membership: [busy, waiting, joined] }
+  const { exitCode, stderr, writes } = await runNode(t, 'join n4 --now', script)
+  assert.deepEqual([exitCode, writes], [0, [stage, commit]])
+  assert.match(stderr, /other steps are staged: leave n2/)
+})
+
 test('--now tries again if the plan has changed', async (t) => {
   const { exitCode, stdout, writes } = await runNode(t, 'join n4 --now --json', {
     membership: [waiting, waiting, joined],
