@@ -45,8 +45,10 @@ x-environment: &environment
   ANNEAL_CLUSTER_NAME: compose-regions
   ANNEAL_CLUSTER_SECRET_FILE: /run/secrets/cluster_secret
   ANNEAL_CLUSTER__EXPECTED_NODES: '6'
-  # No tokens: every client that reaches a port may do anything. The ports are published on loopback only.
-  ANNEAL_HTTP__AUTH__OPEN: 'true'
+  # No tokens: every client that reaches a port may do anything. So the nodes refuse a PUBLISH_ADDRESS other than loopback,
+  # unless you also set ANNEAL_HTTP__AUTH__OPEN=true.
+  ANNEAL_NODE__PUBLISHED_ON: ${PUBLISH_ADDRESS:-127.0.0.1}
+  ANNEAL_HTTP__AUTH__OPEN: ${ANNEAL_HTTP__AUTH__OPEN:-false}
   ANNEAL_HINTS__ENABLED: ${HINTS:-true}
   ANNEAL_LIMITS__MAX_CONNECTIONS: '10000'
   ANNEAL_SEEDS: eu1:9801,us1:9801

@@ -52,8 +52,10 @@ x-environment: &environment
   ANNEAL_CLUSTER_SECRET_FILE: /run/secrets/cluster_secret
   # The cluster bootstraps when all five nodes can reach each other. After that, the number matters only to a node that starts empty.
   ANNEAL_CLUSTER__EXPECTED_NODES: ${EXPECTED_NODES:-5}
-  # No tokens: every client that reaches a port may do anything. The ports are published on loopback only.
-  ANNEAL_HTTP__AUTH__OPEN: 'true'
+  # No tokens: every client that reaches a port may do anything. So the nodes refuse a PUBLISH_ADDRESS other than loopback,
+  # unless you also set ANNEAL_HTTP__AUTH__OPEN=true.
+  ANNEAL_NODE__PUBLISHED_ON: ${PUBLISH_ADDRESS:-127.0.0.1}
+  ANNEAL_HTTP__AUTH__OPEN: ${ANNEAL_HTTP__AUTH__OPEN:-false}
   # With HINTS=false, only read repair and anti-entropy deliver the writes that a node has missed.
   ANNEAL_HINTS__ENABLED: ${HINTS:-true}
   ANNEAL_LIMITS__MAX_CONNECTIONS: '10000'

@@ -95,7 +95,10 @@ async function checkAccess(client: AnnealClient): Promise<DoctorCheck[]> {
   if (report === null) return []
   const settings = new Map(report.settings.map(({ name, value }) => [name, value]))
   const hasTokens = settings.get('http.auth.rootTokenFile') !== null
-  const outcome = !hasTokens && settings.get('http.auth.open') === true ? 'warn' : 'ok'
+  // The other containers of its network reach a node that is published only on loopback.
+  const isExposed =
+    settings.get('http.auth.open') === true || Boolean(settings.get('node.publishedOn'))
+  const outcome = !hasTokens && isExposed ? 'warn' : 'ok'
   const text = hasTokens
     ? `${report.node} needs a token from every client`
     : `${report.node} serves without tokens: every client that reaches it may do anything`

@@ -1,6 +1,6 @@
 import { amount } from '../../core/wording.ts'
 import { replicaCount } from '../../ring/replication.ts'
-import { isLoopback } from './address.ts'
+import { formatAddress, isLoopback } from './address.ts'
 import { formatByteSize } from './byte-size.ts'
 import type { Contradiction } from './config-error.ts'
 import { ConfigError, refuseContradictions } from './config-error.ts'
@@ -77,15 +77,7 @@ function findContradictions(config: Config): readonly Contradiction[] {
     const problem = `${quorum} can never be reached: there ${replicas === 1 ? 'is' : 'are'} ${amount(replicas, 'replica')} (${describeReplication(replicationOf(replication))})`
     report(`replication.${name}`, problem, 'lower it, or use quorum')
   }
-  problems.push(...secretProblems(config))
-  const forClients = Object.entries({ 'node.http': node.http, 'redis.listen': redis.listen })
-  const open = forClients.find(([, address]) => address !== null && !isLoopback(address))
-  if (http.auth.rootTokenFile === null && !http.auth.open && open !== undefined) {
-    const problem = `is missing, and ${open.join(' ')} is not a loopback address, so any client could read, write and administer`
-    const advice =
-      'set ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE, or accept the risk with http.auth.open: true'
-    report('http.auth.rootTokenFile', problem, advice)
-  }
+  problems.push(...secretProblems(config), ...clientProblems(config))
   if (http.auth.rootTokenFile === null && http.cors.origins.length > 0) {
     const problem =
       'is set on a node without tokens, so any script on those sites could read, write and administer'
@@ -143,6 +135,33 @@ function secretProblems(config: Config): Contradiction[] {
   const advice =
     'create a secret with `head -c 32 /dev/urandom | base64 > FILE`, and set ANNEAL_CLUSTER_SECRET_FILE. A running cluster keeps the old one as cluster.previousSecret until all nodes have the new one'
   return [['cluster.secret', `${weakness}, and ${where}`, advice]]
+}
+
+/** Refuses an address for clients beyond loopback without tokens, or with tokens that the network can read, unless the operator accepts that. */
+function clientProblems(config: Config): Contradiction[] {
+  const where = exposureToClients(config)
+  if (where === null) return []
+  const { rootTokenFile, open } = config.http.auth
+  if (rootTokenFile === null) {
+    const problem = `is missing, and ${where} is not a loopback address, so any client could read, write and administer`
+    const advice =
+      'set ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE, or accept the risk with http.auth.open: true (ANNEAL_HTTP__AUTH__OPEN=true)'
+    return open ? [] : [['http.auth.rootTokenFile', problem, advice]]
+  }
+  const { cert, allowPlain } = tlsSettingsOf(config, 'http')
+  if (cert !== null || allowPlain) return []
+  const problem = `is missing, and ${where} is not a loopback address, so the tokens would cross the network as plain text`
+  const advice = 'give the node a certificate, or accept the risk with http.tls.allowPlain: true'
+  return [['http.tls.cert', problem, advice]]
+}
+
+/** Names the setting through which other machines reach the client ports, with its value. Null if they cannot. */
+function exposureToClients({ node, redis }: Config): string | null {
+  const listeners = Object.entries({ 'node.http': node.http, 'redis.listen': redis.listen })
+  const exposed = listeners.find(([, address]) => address !== null && !isLoopback(address))
+  if (node.publishedOn === null) return exposed?.join(' ') ?? null
+  const published = formatAddress({ host: node.publishedOn.replaceAll(/[[\]]/g, ''), port: 0 })
+  return isLoopback(published) ? null : `node.publishedOn ${node.publishedOn}`
 }
 
 /** Whether the operator has told the node to accept a second secret. */

@@ -19,6 +19,7 @@ import {
   flag,
   fraction,
   hostList,
+  hostName,
   httpUrl,
   integer,
   integerOrAuto,
@@ -59,7 +60,12 @@ function tlsFor(users: 'peers' | 'clients'): TlsOverrides {
     cert: optional(path, instead('cert')),
     key: optional(path, instead('key')),
     ca: optional(path, instead('ca')),
-    allowPlain: optional(flag, instead('allowPlain'))
+    allowPlain: optional(
+      flag,
+      users === 'peers'
+        ? instead('allowPlain')
+        : `${instead('allowPlain')} A node with a root token and without a certificate needs it on an address other than loopback.`
+    )
   }
 }
 
@@ -71,6 +77,10 @@ export const configSchema = {
     http: setting(listenAddress, '127.0.0.1:8801', 'The address to listen on for clients.'),
     peer: setting(listenAddress, '127.0.0.1:9801', 'The address to listen on for other nodes.'),
     advertiseHttp: optional(address, 'The address that clients connect to. Default: `node.http`.'),
+    publishedOn: optional(
+      hostName,
+      'The address of the machine on which a container publishes its client ports. If that is loopback, the node needs neither tokens nor TLS. Default: the hosts of `node.http` and `redis.listen`.'
+    ),
     advertisePeer: optional(
       address,
       'The address that peers connect to. Default: `node.peer`. Once the node is a member, change it with `anneal node set --peer`.'

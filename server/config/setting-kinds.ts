@@ -128,6 +128,10 @@ export const addressList: ValueType<readonly string[]> = {
   jsonSchema: { type: ['array', 'string'], items: address.jsonSchema, maxItems: 1024 }
 }
 
+export const hostName = string('an IP address or a name, without a port', {
+  pattern: `^(${host}|[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:.]*)$`
+})
+
 export const hostList: ValueType<readonly string[]> = {
   kind: 'list',
   allowed: 'a list of names such as db.example.com, db.example.com:8443 or *.example.com',

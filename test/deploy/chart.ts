@@ -23,9 +23,10 @@ const root = join(import.meta.dirname, '../..')
 /** Returns the objects of the chart with these values. */
 function render(values: string, release = 'anneal'): readonly YamlNode[] {
   const chart = join(root, 'deploy/helm/anneal')
-  const common = 'image.repository=example.com/anneal,serviceMonitor.enabled=true'
+  const common =
+    'image.repository=example.com/anneal,serviceMonitor.enabled=true,auth.enabled=false'
   const args = ['template', release, chart, '--namespace=anneal', `--set=${common},${values}`]
-  return parseYaml(execFileSync('helm', args, { encoding: 'utf8' }), 'the chart')
+  return parseYaml(execFileSync('helm', args, { encoding: 'utf8', stdio: 'pipe' }), 'the chart')
 }
 
 const objects = render('replicas=5,initialReplicas=5,redis.enabled=true')
@@ -78,6 +79,15 @@ function configOf(podName: string, zone: string, own = container, among = object
 function isSelected(selector: YamlNode, labels: Readonly<Record<string, string>>): boolean {
   return Object.entries(selector.record).every(([name, value]) => labels[name] === value)
 }
+
+test('the chart opens a cluster, or sends tokens without TLS, only if it is told so', () => {
+  const untold = ['template', join(root, 'deploy/helm/anneal'), '--set=image.repository=anneal']
+  assert.throws(() => execFileSync('helm', untold, { stdio: 'pipe' }), /set auth\.enabled/)
+  assert.throws(() => render('auth.enabled=true'), /set tls\.enabled/)
+  const plain = render('auth.enabled=true,env.ANNEAL_HTTP__TLS__ALLOW_PLAIN=true')
+  const own = find('StatefulSet', 'anneal', plain).at('spec', 'template', 'spec', 'containers', 0)
+  assert.notEqual(configOf('anneal-0', '', own).http.auth.rootTokenFile, null)
+})
 
 test('scaling leaves the running pods alone', () => {
   const scaled = render('replicas=7,initialReplicas=5,redis.enabled=true')
@@ -270,8 +280,8 @@ test('only the pods of its namespace and the named clients reach a cluster witho
   const shop = { namespaceSelector: { matchLabels: { team: 'shop' } } }
   assert.deepEqual(admitted('redis.enabled=true,processes=2'), [own])
   assert.deepEqual(admitted(named), [own, shop])
-  assert.deepEqual(admitted(`auth.enabled=true,${named}`), [own, shop])
-  assert.equal(admitted('auth.enabled=true'), undefined)
+  assert.deepEqual(admitted(`auth.enabled=true,tls.enabled=true,${named}`), [own, shop])
+  assert.equal(admitted('auth.enabled=true,tls.enabled=true'), undefined)
 })
 
 test('the grace period covers the leave of the largest node; a failed probe gets only the drain', () => {

@@ -133,6 +133,18 @@ test('HTTP and Redis are published on consecutive loopback ports', () => {
   }
 })
 
+test('the open files serve an address other than loopback only if they are told so', () => {
+  for (const name of [...nodeNames, ...regionalNames]) {
+    for (const PUBLISH_ADDRESS of ['0.0.0.0', '10.0.0.1', '[::]']) {
+      assert.throws(() => configOf(name, { PUBLISH_ADDRESS }), /any client could read/)
+      const told = { PUBLISH_ADDRESS, ANNEAL_HTTP__AUTH__OPEN: 'true' }
+      assert.equal(configOf(name, told).http.auth.open, true)
+    }
+    for (const PUBLISH_ADDRESS of ['127.0.0.2', '[::1]'])
+      assert.equal(configOf(name, { PUBLISH_ADDRESS }).http.auth.open, false)
+  }
+})
+
 test('publishing the nodes does not publish the monitoring, which has no login', () => {
   const own = '$' + '{MONITORING_ADDRESS:-127.0.0.1}'
   for (const name of otherNames) {

@@ -112,7 +112,7 @@ test('the image loads and runs a node without privileges', ifBuilt('image'), asy
 })
 
 test('the packaged chart renders the image of its version', ifBuilt('chart'), async (t) => {
-  const render = `helm template anneal '${file('chart')}' --set image.repository=example.com/anneal`
+  const render = `helm template anneal '${file('chart')}' --set image.repository=example.com/anneal,auth.enabled=false`
   assert.ok((await shell(await emptyFolder(t), render)).includes(`example.com/anneal:${version}`))
 })
 

@@ -20,8 +20,9 @@ clusterName: anneal
 secretName: anneal-cluster
 
 auth:
-  # Without tokens, every client that the network policy admits may do anything.
-  enabled: false
+  # Required: true or false. Without tokens, every client that the network policy admits may do anything.
+  # Tokens need `tls.enabled`, or else ANNEAL_HTTP__TLS__ALLOW_PLAIN: true under `env`.
+  enabled: null
 tls:
   # To secure a running cluster, use two rolling updates. In the first, set this, and ANNEAL_TLS__ALLOW_PLAIN: true under `env`.
   # In the second, remove that variable and set `auth.enabled`.
@@ -104,7 +105,7 @@ serviceMonitor:
   # Needs the Prometheus operator.
   enabled: false
   labels: {}
-  # With `auth.enabled`, the secret whose key `token` has a token with the role read.
+  # With `auth.enabled`, the secret whose key `token` has a token with the role metrics.
   tokenSecretName: anneal-prometheus
 prometheusRule:
   # Installs the alerts, and needs the Prometheus operator. They cover every cluster that Prometheus scrapes, so one release is enough.

@@ -63,6 +63,7 @@ test('precedence is flags, variables, file, defaults', async () => {
 
 test('every setting can be given by every one of its variables', () => {
   const texts = new Map([
+    ['node.publishedOn', '127.0.0.1'],
     ['cluster.partitions', '512'],
     ['cluster.maxFeatureLevel', '4'],
     ['replication.regions', 'eu=3,us=2'],

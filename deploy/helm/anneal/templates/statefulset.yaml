@@ -1,6 +1,14 @@
 {{- if and .Release.IsInstall (lt (int .Values.replicas) (int .Values.initialReplicas)) }}
 {{- fail "replicas is less than initialReplicas, so the cluster would never bootstrap; set both to the same number" }}
 {{- end }}
+{{- if not (kindIs "bool" .Values.auth.enabled) }}
+{{- fail "set auth.enabled: true requires tokens, and false lets every client that reaches the cluster read, write and administer" }}
+{{- end }}
+{{- $env := .Values.env }}
+{{- $allowsPlain := ternary $env.ANNEAL_HTTP__TLS__ALLOW_PLAIN $env.ANNEAL_TLS__ALLOW_PLAIN (hasKey $env "ANNEAL_HTTP__TLS__ALLOW_PLAIN") | toString | lower | eq "true" }}
+{{- if and .Values.auth.enabled (not (or .Values.tls.enabled $env.ANNEAL_TLS__CERT $env.ANNEAL_HTTP__TLS__CERT $allowsPlain)) }}
+{{- fail "without TLS, the tokens would cross the network as plain text; set tls.enabled, or accept the risk with ANNEAL_HTTP__TLS__ALLOW_PLAIN: true under env" }}
+{{- end }}
 {{- /* The probes need neither a token nor a client certificate, and the kubelet does not verify the node's. */}}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled }}
 apiVersion: apps/v1
