@@ -92,7 +92,7 @@ services:
     <<: *node
     extends: { file: docker-compose.yml, service: n6 }
 
-  # Gives Prometheus a token that reads the metrics, but no bucket with data.
+  # Gives Prometheus a token with the role metrics. It keeps an earlier token while the cluster's feature level lacks that role.
   scrape-token:
     <<: *job
     profiles:
@@ -109,7 +109,11 @@ services:
       - |
         cd /scrape
         install -m 644 /credentials/ca.crt .
-        [ -s token ] || { anneal token create "prometheus-$$(date +%s)" --bucket no-bucket > new && mv new token; }
+        if [ ! -e has-role ] && anneal token create "prometheus-$$(date +%s)" --role metrics > new; then
+          mv new token
+          : > has-role
+        fi
+        [ -s token ]
     volumes:
       - credentials:/credentials:ro
       - scrape:/scrape

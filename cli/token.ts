@@ -25,7 +25,7 @@ export function registerToken(program: CliCommand): void {
     summary: 'create a token and print it, only this once',
     details: 'The token works on every reachable node when the command returns.',
     examples: [
-      'token create monitor',
+      'token create prometheus --role metrics',
       "token create shop --role write --bucket 'cart*' --expires 90d"
     ]
   })

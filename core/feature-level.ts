@@ -6,6 +6,8 @@
 export const latestFeatureLevel = 5
 /** This program writes the forms of this level at all times, so `cluster.maxFeatureLevel` cannot be lower. */
 export const oldestFeatureLevel = 4
+/** From this level on, a token may have the role `metrics`, and the nodes gossip whether they need tokens. */
+export const accessRecordsLevel = 5
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
 export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {

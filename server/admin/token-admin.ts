@@ -1,4 +1,5 @@
 import { AnnealError, notReady } from '../../core/errors.ts'
+import { accessRecordsLevel } from '../../core/feature-level.ts'
 import { tokensMax } from '../../core/limits.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import type { TokenRevocation, TokensApi } from '../api/tokens-api.ts'
@@ -47,6 +48,10 @@ export class TokenAdmin implements TokensApi {
     }
     if (cluster.tokens.size >= tokensMax) {
       const problem = `this cluster has created ${cluster.tokens.size} tokens, which is the limit`
+      throw new AnnealError('bad_parameter', problem)
+    }
+    if (token.role === 'metrics' && cluster.featureLevel < accessRecordsLevel) {
+      const problem = `the role metrics needs feature level ${accessRecordsLevel}, and the cluster is at ${cluster.featureLevel}: finish the upgrade, and remove cluster.maxFeatureLevel. Until then, a token with the role read can scrape`
       throw new AnnealError('bad_parameter', problem)
     }
     this.#checkName(token)

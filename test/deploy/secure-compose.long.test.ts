@@ -76,5 +76,8 @@ test('the scripts and settings of the secure file work, with folders in place of
     (await send(local(`https://localhost:8801${path}`), options)).status
   assert.equal(await statusOf('/metrics'), 401)
   assert.equal(await statusOf('/metrics', { headers }), 200)
-  assert.equal(await statusOf('/kv/cart/alice', { headers }), 403)
+  for (const path of ['/kv/cart/alice', '/admin/status'])
+    assert.equal(await statusOf(path, { headers }), 403)
+  await job('scrape-token')
+  assert.equal(await read('/scrape/token'), token)
 })

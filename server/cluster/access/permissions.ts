@@ -1,7 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
 
 /** Each role includes the ones before it. */
-export const roles = ['read', 'write', 'admin'] as const
+export const roles = ['metrics', 'read', 'write', 'admin'] as const
 
 export type Role = (typeof roles)[number]
 

@@ -1,7 +1,10 @@
-import { AggregatorRegistry } from 'prom-client'
+import { AggregatorRegistry, type MetricObjectWithValues, type MetricValue } from 'prom-client'
 import { Type } from 'typebox'
+import { AnnealError } from '../../../core/errors.ts'
 import { anyText, operation, optionalFields, text } from '../../../core/schema-parts.ts'
 import type { HealthApi } from '../../api/health-api.ts'
+import { type Grant, hasAllBuckets, hasBucket } from '../../cluster/access/permissions.ts'
+import { noBucket, type Ticket } from '../../gateway/admission-ticket.ts'
 import type { App, HttpContext } from '../http-context.ts'
 
 const plain = (description: string) => ({
@@ -74,10 +77,37 @@ export function registerHealthRoutes(
     // The label `node` keeps the series of the processes apart, so each sum has one term. By default, prom-client omits the start time.
     return metrics.map((metric) => ({ ...metric, aggregator: 'sum' as const }))
   })
-  app.get('/metrics', { schema: metrics }, async ({ raw }, reply) => {
-    const source = host.isShared(raw)
-      ? AggregatorRegistry.aggregate([...(await collect(raw)).results])
-      : await health.scrape()
+  app.get('/metrics', { schema: metrics }, async ({ raw, call }, reply) => {
+    const grant = gateway.environment.config.http.auth.metrics ? grantOf(call.ticket) : null
+    const isLimited = grant !== null && !hasAllBuckets(grant)
+    if (!isLimited && !host.isShared(raw)) {
+      const own = await health.scrape()
+      return reply.type(own.contentType).send(await own.metrics())
+    }
+    const { results } = await collect(raw)
+    const source = AggregatorRegistry.aggregate(
+      results.map((all) => (isLimited ? all.map((one) => visibleTo(grant, one)) : all))
+    )
     return reply.type(source.contentType).send(await source.metrics())
   })
+}
+
+/** A node without a root token has not checked the request, but it may have entered a cluster that needs tokens. */
+function grantOf(ticket: Ticket): Grant {
+  const refusal = ticket.authorize('metrics', noBucket)
+  if (refusal !== null) throw new AnnealError(refusal.code, refusal.message)
+  return ticket.grant
+}
+
+/** Leaves out the series that name another bucket or another token. */
+function visibleTo<Metric extends MetricObjectWithValues<MetricValue<string>>>(
+  grant: Grant,
+  metric: Metric
+): Metric {
+  const values = metric.values.filter(
+    ({ labels: { bucket, token } }) =>
+      (bucket === undefined || hasBucket(grant, String(bucket))) &&
+      (token === undefined || token === grant.name)
+  )
+  return { ...metric, values }
 }

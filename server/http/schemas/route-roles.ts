@@ -23,7 +23,7 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
   'GET /livez': 'none',
   'GET /readyz': 'none',
   'GET /': 'none',
-  'GET /metrics': 'read',
+  'GET /metrics': 'metrics',
   'GET /openapi.json': 'read',
 
   'GET /kv/{bucket}/{key}': 'read',

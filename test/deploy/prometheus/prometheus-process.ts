@@ -29,14 +29,18 @@ export class PrometheusProcess {
     this.#url = url
   }
 
-  /** Starts Prometheus for the `host:port` targets. The caller must call `stop`. */
-  static async start(targets: readonly string[], rules: string): Promise<PrometheusProcess> {
+  /** Starts Prometheus for the `host:port` targets. `job` has further fields of their job. The caller must call `stop`. */
+  static async start(
+    targets: readonly string[],
+    rules: string,
+    job: object = {}
+  ): Promise<PrometheusProcess> {
     const directory = await mkdtemp(join(tmpdir(), 'anneal-prometheus-'))
     const [port] = await freePorts(1)
     const config = {
       global: { scrape_interval: '1s', scrape_timeout: '1s', evaluation_interval: '1s' },
       rule_files: [join(directory, 'rules.yml')],
-      scrape_configs: [{ job_name: 'anneal', static_configs: [{ targets }] }]
+      scrape_configs: [{ job_name: 'anneal', static_configs: [{ targets }], ...job }]
     }
     await writeFile(join(directory, 'rules.yml'), rules)
     // JSON is YAML.

@@ -17,7 +17,7 @@ interface Operation {
   readonly responses: object
 }
 
-const ranks = ['none', 'read', 'write', 'admin']
+const ranks = ['none', 'metrics', 'read', 'write', 'admin']
 let cluster: ClusterProcess
 let node: ServerProcess
 let operations: (Operation & { readonly call: string })[]
@@ -58,6 +58,7 @@ test('only the probes need no token, and only data calls need write', () => {
   const withRole = (role: string) =>
     operations.flatMap((one) => (one['x-role'] === role ? one.call : [])).sort()
   assert.deepEqual(withRole('none'), ['GET /livez', 'GET /readyz'])
+  assert.deepEqual(withRole('metrics'), ['GET /metrics'])
   assert.deepEqual(withRole('write'), [
     'DELETE /kv/{bucket}/{key}',
     'PATCH /kv/{bucket}/{key}',
@@ -71,7 +72,7 @@ test('only the probes need no token, and only data calls need write', () => {
 })
 
 test('every operation answers every role as the OpenAPI document says', async () => {
-  for (const role of ['read', 'write', 'admin'] as const) {
+  for (const role of ['metrics', 'read', 'write', 'admin'] as const) {
     const wide = await createToken(node, role, { role })
     const limited = await createToken(node, `${role}-carts`, { role, buckets: ['cart*'] })
     for (const operation of operations) {
@@ -89,6 +90,26 @@ test('every operation answers every role as the OpenAPI document says', async ()
       await expect(limited, 'carts', rule === 'any' || call.includes('{bucket}'))
     }
   }
+})
+
+test('the metrics show a limited token no other bucket and no other token', async () => {
+  const tenant = async (name: string) => {
+    const token = await createToken(node, `${name}-app`, { role: 'write', buckets: [`${name}*`] })
+    await ask(node, rootToken, `PUT /buckets/${name}`, { maxKeys: 10 })
+    assert.equal((await ask(node, token, `PUT /kv/${name}/k`, 1)).status, 204)
+    return token
+  }
+  const own = await tenant('acme')
+  await tenant('globex')
+  const scraper = await createToken(node, 'scraper', { role: 'metrics' })
+  const metricsFor = async (token: string) => (await ask(node, token, 'GET /metrics')).text
+  const all = await metricsFor(scraper)
+  for (const label of ['bucket="globex"', 'token="globex-app"'])
+    assert.ok(all.includes(label), label)
+  const limited = await metricsFor(own)
+  assert.doesNotMatch(limited, /globex|scraper/)
+  assert.match(limited, /bucket="acme"/)
+  assert.match(limited, /^anneal_process_start_time_seconds/m)
 })
 
 test('every operation but the probes refuses a missing or wrong token', async () => {
