@@ -41,7 +41,7 @@ export type ServerErrorCode =
   | 'timeout'
   | 'disk_full'
   | 'quota_exceeded'
-export type Role = 'read' | 'write' | 'admin'
+export type Role = 'metrics' | 'read' | 'write' | 'admin'
 
 export interface ClusterStatus {
   readonly node: {
@@ -338,6 +338,10 @@ export interface ClusterStatus {
            * A node is silent if it runs, but has not answered
            */
           readonly state: 'ready' | 'starting' | 'stopping' | 'down' | 'silent'
+          /**
+           * Its supervisor has announced that it will stop the node
+           */
+          readonly aboutToStop: boolean
           /**
            * The members that cannot reach this node
            */
@@ -1798,7 +1802,7 @@ export interface TokenOptions {
   /**
    * Default: read
    */
-  readonly role?: 'read' | 'write' | 'admin' | undefined
+  readonly role?: 'metrics' | 'read' | 'write' | 'admin' | undefined
   /**
    * Patterns; `*` stands for any text. Default: all buckets
    *

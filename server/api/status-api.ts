@@ -30,6 +30,8 @@ export interface StatusApi {
   local(): LocalStatus
   /** Asks all members. Concurrent callers share one result. */
   describeCluster(): Promise<ClusterDescription>
+  /** Shows in the status whether this node is about to stop. A later `describeCluster` has only answers from after this call. */
+  announceStop(isAnnounced: boolean): void
   /** Adds up the load of the last `seconds`, of one node or host, or of all nodes if `nodeOrHost` is null. */
   load(seconds: number, stepSeconds: number, nodeOrHost: string | null): Promise<ClusterLoad>
   ring(): RingReport

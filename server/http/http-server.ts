@@ -21,6 +21,7 @@ import { HostProcesses } from './host-processes.ts'
 import type { App, HttpContext } from './http-context.ts'
 import { sendError } from './problem.ts'
 import { validateRequests } from './request-validator.ts'
+import { registerAboutToStopRoutes } from './routes/about-to-stop.ts'
 import { registerAdminRoutes } from './routes/admin.ts'
 import { registerAtomicRoute } from './routes/atomic.ts'
 import { registerBackupRoutes } from './routes/backups.ts'
@@ -192,6 +193,7 @@ async function registerRoutes(app: App, http: HttpContext, api: NodeApi): Promis
   registerClientRingRoute(app, api.status)
   registerBucketRoutes(app, api.buckets)
   registerAdminRoutes(app, api.status, api.storage)
+  registerAboutToStopRoutes(app, http, api.status)
   registerTokenRoutes(app, environment, api.tokens)
   registerMembershipRoutes(app, api.founding, api.membership)
   registerQuarantineRoutes(app, api.quarantine)

@@ -35,6 +35,9 @@ interface Sources {
 /** A node that has only its own clock gives its peers this long to connect, even if its first attempts have failed. */
 const guessAfterMs = 2000
 
+/** An announced stop that does not follow within this time is forgotten, so that it holds up no other node. */
+const announcedStopMs = 60_000
+
 /** Tells whether a node is starting, ready or stopping, and why it is not ready. */
 export class Lifecycle {
   /** Resolved at the end of `startNode`. A node that founds a cluster of one has done so by then. */
@@ -46,11 +49,29 @@ export class Lifecycle {
   /** During a change of the secret, the partitions whose trees have not been rebuilt since the start. */
   #recounting: readonly number[]
   #isStopping = false
+  #aboutToStopUntilMs = -Infinity
+  readonly #beforeServing: (() => void)[] = []
 
   constructor(sources: Sources) {
     this.#sources = sources
     this.#startedMs = sources.clock.monotonic()
     this.#recounting = sources.isChangingSecret ? allPartitions(sources.trees) : []
+  }
+
+  /** Calls the listener once, before `servesData` or `readiness` first tells a caller that the running node serves data. */
+  beforeServing(listener: () => void): void {
+    this.#beforeServing.push(listener)
+  }
+
+  /** Whether a supervisor has announced that it will stop the node. That changes nothing but the status. */
+  get isAboutToStop(): boolean {
+    return this.#sources.clock.monotonic() < this.#aboutToStopUntilMs
+  }
+
+  set isAboutToStop(isAnnounced: boolean) {
+    this.#aboutToStopUntilMs = isAnnounced
+      ? this.#sources.clock.monotonic() + announcedStopMs
+      : -Infinity
   }
 
   noteStopping(): void {
@@ -88,6 +109,16 @@ export class Lifecycle {
 
   /** Whether all checks of `readiness` but `votes`, `trees` and `running` pass. It is cheap enough for every request. */
   get servesData(): boolean {
+    this.#noteIfServing()
+    return this.#passesDataChecks
+  }
+
+  #noteIfServing(): void {
+    if (this.#beforeServing.length === 0 || this.#isStopping || !this.#passesDataChecks) return
+    for (const listener of this.#beforeServing.splice(0)) listener()
+  }
+
+  get #passesDataChecks(): boolean {
     const { cluster, failure } = this.#sources
     const { self } = cluster
     return (
@@ -106,11 +137,13 @@ export class Lifecycle {
 
   /** Why `servesData` is false, or why the check `trees` fails; otherwise empty. */
   get unreadiness(): string {
+    this.#noteIfServing()
     const failed = [...this.#dataChecks(), ...this.#treeChecks()].filter(({ ok }) => !ok)
     return failed.map(({ name, detail }) => `${name}: ${detail}`).join('; ')
   }
 
   readiness(): readonly ReadinessCheck[] {
+    this.#noteIfServing()
     const detail = this.#isStopping ? 'stopping' : 'running'
     return [
       ...this.#dataChecks(),

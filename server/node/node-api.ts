@@ -203,6 +203,10 @@ function statusOf(node: Node): StatusApi {
   return {
     local: () => localStatusOf(node),
     describeCluster: () => overview.collect(),
+    announceStop(isAnnounced) {
+      node.lifecycle.isAboutToStop = isAnnounced
+      overview.forgetCollected()
+    },
     load(seconds, stepSeconds, nodeOrHost) {
       const chosen = nodeOrHost === null ? null : new HostNames(cluster.members).idsOf(nodeOrHost)
       return overview.collectLoad(seconds, stepSeconds, chosen)

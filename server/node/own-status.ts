@@ -217,6 +217,7 @@ export class OwnStatus {
     return {
       release: ports.release,
       state: lifecycle.state,
+      isAboutToStop: lifecycle.isAboutToStop,
       unreadiness: lifecycle.unreadiness,
       startedMs: this.#startedMs,
       epoch: cluster.ring.epoch,

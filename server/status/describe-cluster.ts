@@ -196,6 +196,7 @@ function describeNode(
     membership: member.state,
     waiting: member.waiting,
     state: stateOf(member, liveness),
+    aboutToStop: facts?.isAboutToStop ?? false,
     downAsSeenBy: [...liveness.downAsSeenBy(id)],
     slowness: slowness ? describeSlowness(slowness) : null,
     version: facts?.release ?? null,

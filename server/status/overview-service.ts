@@ -59,7 +59,7 @@ export class OverviewService {
   transactionsAcrossKeys = 0
   readonly slowRequests = new SlowRequests()
   /** Describes the cluster by asking all members. */
-  readonly collect: () => Promise<ClusterDescription>
+  collect: () => Promise<ClusterDescription>
   readonly #sources: OverviewSources
   readonly #exchange: StatusExchange
   readonly #alarms: AlarmWatch
@@ -70,13 +70,12 @@ export class OverviewService {
   #timer: TimerHandle | null = null
 
   constructor(sources: OverviewSources) {
-    const { selfId, clock, history, others } = sources
+    const { selfId, clock, history } = sources
     this.#sources = sources
     this.hotKeys = new HotKeys(clock, sources.random)
     this.#alarms = new AlarmWatch(selfId, history, () => this.#viewOf(new Map()))
     this.#exchange = new StatusExchange({ clock, ask: sources.ask })
-    const keepMs = () => keepMsPerNode * (others().length + 1)
-    this.collect = sharedResult(clock, keepMs, () => this.#collect())
+    this.collect = this.#sharedCollection()
     const refresh = sharedResult(
       clock,
       () => refreshMsMin,
@@ -99,6 +98,11 @@ export class OverviewService {
     const latest = this.#partners
     const isRecent = latest !== null && this.#scrapedMs - latest.atMs < scrapedForMs
     return isRecent ? latest.description : describeCluster(this.#viewOf(new Map()))
+  }
+
+  /** Makes the next `collect` ask the members again, even if an earlier one is still running. */
+  forgetCollected(): void {
+    this.collect = this.#sharedCollection()
   }
 
   /** Describes the cluster without asking a peer. It knows the peers only from their heartbeats. */
@@ -164,6 +168,12 @@ export class OverviewService {
       hotKeys: this.hotKeys.top(),
       transactionsAcrossKeys
     })
+  }
+
+  #sharedCollection(): () => Promise<ClusterDescription> {
+    const { clock, others } = this.#sources
+    const keepMs = () => keepMsPerNode * (others().length + 1)
+    return sharedResult(clock, keepMs, () => this.#collect())
   }
 
   async #collect(): Promise<ClusterDescription> {

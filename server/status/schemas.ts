@@ -198,6 +198,7 @@ const node = Type.Object({
   state: Type.Enum(nodeStates, {
     description: 'A node is silent if it runs, but has not answered'
   }),
+  aboutToStop: yesOrNo('Its supervisor has announced that it will stop the node'),
   downAsSeenBy: texts('The members that cannot reach this node'),
   slowness: nullable(
     text('Why the node is slow, such as "its disk takes 700 ms for a sync"; null if it is not')

@@ -4,7 +4,9 @@ import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import type { TestContext } from 'node:test'
+import { freePorts } from '../processes/harness/free-ports.ts'
 import { program } from '../processes/harness/program.ts'
+import { ServerProcess } from '../processes/harness/server-process.ts'
 import { type CommandOutcome, runCommand, tryCommand } from './container-command.ts'
 
 const hook = join(import.meta.dirname, '../../deploy/helm/anneal/files/pre-stop.ts')
@@ -61,4 +63,22 @@ async function createCertificate(folder: string): Promise<{ key: Buffer; cert: B
   const names = '-subj /CN=kubernetes -addext subjectAltName=IP:127.0.0.1'
   await runCommand([...`${request} ${names}`.split(' '), '-keyout', key, '-out', cert])
   return { key: await readFile(key), cert: await readFile(cert) }
+}
+
+/** Returns five pods with the settings of the StatefulSet. The first three are the initial members. */
+export async function createPods(t: TestContext): Promise<ServerProcess[]> {
+  const directory = await mkdtemp(join(tmpdir(), 'anneal-pods-'))
+  const addresses = (await freePorts(10)).map((port) => `127.0.0.1:${port}`)
+  const set = ['cluster.expectedNodes=3', 'cluster.partitions=16', 'cluster.autoJoin=true']
+  const pods = addresses.slice(0, 5).map((peer, index) => {
+    const id = `anneal-${index}`
+    const http = addresses[5 + index] ?? ''
+    const seeds = addresses.slice(0, 3)
+    return new ServerProcess({ id, data: join(directory, id), http, peer, seeds, set })
+  })
+  t.after(async () => {
+    await Promise.all(pods.map((pod) => pod.end('SIGKILL')))
+    await rm(directory, { recursive: true, force: true })
+  })
+  return pods
 }

@@ -1,16 +1,13 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { type TestContext, test } from 'node:test'
+import { rm } from 'node:fs/promises'
+import { test } from 'node:test'
 import { AnnealClient } from '../../client/index.ts'
 import { sendJson, startFakeNode } from '../cli/fake-node.ts'
 import { membership } from '../cli/node/fake-membership.ts'
-import { freePorts } from '../processes/harness/free-ports.ts'
-import { ServerProcess } from '../processes/harness/server-process.ts'
+import type { ServerProcess } from '../processes/harness/server-process.ts'
 import { tryCommand } from './container-command.ts'
-import { startKubernetes, statefulSet } from './fake-kubernetes.ts'
+import { createPods, startKubernetes, statefulSet } from './fake-kubernetes.ts'
 
 const skip = (await tryCommand(['openssl', 'version'])).code !== 0 && 'there is no openssl here'
 
@@ -74,10 +71,13 @@ const down = { state: 'down' }
 test('a pod waits only if it serves, and its group needs it', { skip }, async (t) => {
   const api = await startKubernetes(t)
   const behind = { behind: { rows: 9 } }
+  const stopping = { aboutToStop: true }
   const cases: readonly [string, object, 'waits' | 'stops'][] = [
     ['a partner is down', statusOf(0, [{}, down]), 'waits'],
     ['a partner is slow', statusOf(0, [{}, { slowness: 'its disk hangs' }]), 'waits'],
     ['a partner is refilled', statusOf(0, [{}, behind], { state: 'recovering' }), 'waits'],
+    ['a partner is about to stop', statusOf(1, [{}, stopping], { state: 'healthy' }), 'waits'],
+    ['the group can spare both pods', statusOf(2, [{}, stopping], { state: 'healthy' }), 'stops'],
     ['the group has a spare replica', statusOf(1, [{}, down]), 'stops'],
     ['a pod of another group is down', statusOf(0, [{}, {}, {}, down]), 'stops'],
     ['the pod itself is behind', statusOf(0, [behind]), 'stops'],
@@ -106,24 +106,6 @@ test('a wait outlasts an outage of the API, and ends with an uninstall', { skip 
   const { stderr } = await api.preStop('anneal-0', node.url)
   assert.equal(stderr.match(/waits for anneal-1/g)?.length, 2, stderr)
 })
-
-/** Returns five pods with the settings of the StatefulSet. The first three are the initial members. */
-async function createPods(t: TestContext): Promise<ServerProcess[]> {
-  const directory = await mkdtemp(join(tmpdir(), 'anneal-pods-'))
-  const addresses = (await freePorts(10)).map((port) => `127.0.0.1:${port}`)
-  const set = ['cluster.expectedNodes=3', 'cluster.partitions=16', 'cluster.autoJoin=true']
-  const pods = addresses.slice(0, 5).map((peer, index) => {
-    const id = `anneal-${index}`
-    const http = addresses[5 + index] ?? ''
-    const seeds = addresses.slice(0, 3)
-    return new ServerProcess({ id, data: join(directory, id), http, peer, seeds, set })
-  })
-  t.after(async () => {
-    await Promise.all(pods.map((pod) => pod.end('SIGKILL')))
-    await rm(directory, { recursive: true, force: true })
-  })
-  return pods
-}
 
 test('scaled pods join, leave together and join again, and no key is lost', { skip }, async (t) => {
   const api = await startKubernetes(t)

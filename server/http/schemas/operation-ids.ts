@@ -46,6 +46,8 @@ export const operationIds: Readonly<Record<string, string>> = {
   'POST /admin/quarantine/{id}/restore': 'restoreQuarantined',
   'DELETE /admin/quarantine/{id}': 'dropQuarantined',
   'GET /admin/repair': 'getRepairStatus',
+  'POST /admin/about-to-stop': 'announceStop',
+  'DELETE /admin/about-to-stop': 'withdrawStop',
   'POST /admin/repair': 'startRepair',
   'GET /admin/repair/{id}': 'getRepair',
   'DELETE /admin/repair/{id}': 'cancelRepair',

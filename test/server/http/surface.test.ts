@@ -110,6 +110,7 @@ interface Operation {
 }
 
 const apiCalls = [
+  'delete /admin/about-to-stop',
   'delete /admin/backups/{id}',
   'delete /admin/cluster/quarantine/{id}',
   'delete /admin/cluster/repair',
@@ -156,6 +157,7 @@ const apiCalls = [
   'head /kv/{bucket}/{key}',
   'patch /buckets/{bucket}',
   'patch /kv/{bucket}/{key}',
+  'post /admin/about-to-stop',
   'post /admin/backups',
   'post /admin/backups/list',
   'post /admin/backups/restore',

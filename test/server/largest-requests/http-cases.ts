@@ -266,6 +266,8 @@ const repairCases: Record<string, HttpCase> = {
   'GET /admin/repair': fixed(200),
   'GET /admin/repair/{id}': fixed(404),
   'DELETE /admin/repair/{id}': fixed(404),
+  'POST /admin/about-to-stop': fixed(200),
+  'DELETE /admin/about-to-stop': fixed(200),
   'POST /admin/repair/pause': fixed(200),
   'POST /admin/repair/resume': fixed(200),
   'POST /admin/cluster/repair': fixed(200, '?mode=full'),

@@ -66,7 +66,12 @@ export function fakeView(
         expectedNodes: 0,
         processes: 1
       },
-      ...{ repairState: 'running', repairReason: '', isPausedByOperator: false },
+      ...{
+        repairState: 'running',
+        repairReason: '',
+        isPausedByOperator: false,
+        isAboutToStop: false
+      },
       ...{ repairIntervalMs: 60_000, tls: [], isChangingSecret: false, needsTokens: false },
       ...facts
     },

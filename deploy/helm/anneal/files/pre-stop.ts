@@ -1,11 +1,12 @@
 // The preStop hook. If the StatefulSet is scaling this pod away, the node hands over its rows before it stops.
 // After a rolling update, an eviction or a deletion, the pod returns with its volume and must stay a member.
 // It then keeps serving while the quorum needs it, because a rolling update deletes a pod even if another one is down.
+// Pods that are deleted together stop in turn: each announces its stop to its node, and then reads the status again.
 // Runs in the image, from the package folder, with nothing but Node.js: node pre-stop.ts SERVICE_ACCOUNT_FOLDER
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
-import type { IncomingMessage } from 'node:http'
-import { get } from 'node:https'
+import { type IncomingMessage, request as plainRequest } from 'node:http'
+import { get, request as secureRequest } from 'node:https'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -31,6 +32,8 @@ interface Member {
   readonly id: string
   readonly host: string
   readonly state: string
+  /** The nodes of 0.9.0 lack it. They run this hook too, because Kubernetes updates its file in the running pods. */
+  readonly aboutToStop?: boolean
   readonly slowness: string | null
   readonly behind: { readonly rows: number | null }
 }
@@ -48,7 +51,7 @@ const [, setName, ordinal] = /^(.+)-(\d+)$/.exec(pod) ?? []
 
 // A node with authentication has its root token at hand.
 const rootTokenFile = process.env['ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE']
-const env = { ANNEAL_TOKEN_FILE: rootTokenFile, ...process.env }
+const env: NodeJS.ProcessEnv = { ANNEAL_TOKEN_FILE: rootTokenFile, ...process.env }
 
 async function getStatefulSet(): Promise<{ readonly code: number; readonly body: string }> {
   const read = (name: string) => readFileSync(join(accountFolder, name), 'utf8').trim()
@@ -113,34 +116,82 @@ function readStatus(): Status | null {
   return null
 }
 
-/**
- * Lists the hosts that must recover before this pod may stop. A sick pod waits for none, and neither does a pod of a cluster
- * that serves no key, because a restart may be what mends them.
- */
-function awaitedHosts({ health, tolerance, members }: Status): string[] {
-  const serves = ({ state, slowness }: Member) => state === 'ready' && slowness === null
-  const own = members.filter(({ host }) => host === pod)
-  if (health.state === 'healthy' || health.unreadable === 1 || !own.some(serves)) return []
-  const partners = tolerance.groups
-    .filter((group) => group.spare === 0 && own.some(({ id }) => group.members.includes(id)))
-    .flatMap((group) => group.members)
-  const awaited = members
-    .filter(({ id, host }) => host !== pod && partners.includes(id))
-    .filter((member) => !serves(member) || member.behind.rows !== 0)
-  return [...new Set(awaited.map(({ host }) => host))]
+/** Announces the stop with POST, or withdraws it with DELETE. A node that does not answer holds up no stop. */
+async function tellNode(method: 'POST' | 'DELETE'): Promise<void> {
+  const read = (name: string) => (env[name] ? readFileSync(env[name], 'utf8') : undefined)
+  const [node = ''] = (env['ANNEAL_NODE'] || '127.0.0.1:8801').split(',')
+  try {
+    const url = new URL('/admin/about-to-stop', node.includes('://') ? node : `http://${node}`)
+    const token = read('ANNEAL_TOKEN_FILE')?.match(/[!-~]+/)?.[0]
+    const options = {
+      method,
+      ca: read('ANNEAL_CACERT'),
+      cert: read('ANNEAL_CLIENT_CERT'),
+      key: read('ANNEAL_CLIENT_KEY'),
+      headers: token === undefined ? {} : { authorization: `Bearer ${token}` },
+      agent: false,
+      signal: AbortSignal.timeout(statusTimeoutMs)
+    }
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      const send = url.protocol === 'https:' ? secureRequest : plainRequest
+      send(url, options, resolve).on('error', reject).end()
+    })
+    const body = await text(response)
+    if (response.statusCode !== 200) throw new Error(`status ${response.statusCode}: ${body}`)
+  } catch (error) {
+    console.error(`pre-stop: cannot tell the node about the stop: ${error}`)
+  }
 }
 
-function isNeeded(): boolean {
+const serves = ({ state, slowness }: Member) => state === 'ready' && slowness === null
+const isWell = (member: Member) => serves(member) && member.behind.rows === 0
+
+/**
+ * Lists the members that must recover, or restart, before this pod may stop. A sick pod waits for none, and neither does a pod
+ * of a cluster that serves no key, because a restart may be what mends them.
+ */
+function awaitedMembers({ health, tolerance, members }: Status): Member[] {
+  const own = members.filter(({ host }) => host === pod)
+  if (health.unreadable === 1 || !own.some(serves)) return []
+  return tolerance.groups
+    .filter((group) => own.some(({ id }) => group.members.includes(id)))
+    .flatMap(({ members: ids, spare }) => {
+      const partners = members.filter(({ id, host }) => host !== pod && ids.includes(id))
+      const stopping = partners.filter((member) => member.aboutToStop && serves(member))
+      if (spare > new Set(stopping.map(({ host }) => host)).size) return []
+      const unwell = health.state === 'healthy' ? [] : partners.filter((member) => !isWell(member))
+      return [...stopping, ...unwell]
+    })
+}
+
+let isAnnounced = false
+
+/**
+ * A pod stops only if it finds no obstacle after its announcement. Of two pods that announce at once, at least one therefore
+ * sees the other. The pod with the later name then withdraws, so that they do not wait for each other.
+ */
+async function isNeeded(): Promise<boolean> {
+  if (isAnnounced) await tellNode('POST')
   const status = readStatus()
-  const hosts = status === null ? [] : awaitedHosts(status)
-  if (hosts.length === 0) return false
+  if (status === null) return false
+  const awaited = awaitedMembers(status)
+  if (awaited.length === 0) {
+    if (isAnnounced) return false
+    isAnnounced = true
+    return isNeeded()
+  }
+  if (isAnnounced && !awaited.every(({ host, aboutToStop }) => aboutToStop && host > pod)) {
+    isAnnounced = false
+    await tellNode('DELETE')
+  }
+  const hosts = [...new Set(awaited.map(({ host }) => host))]
   console.error(`pre-stop: ${pod} waits for ${hosts.join(', ')}, to keep the quorum`)
   return true
 }
 
 // If the leave is refused, or another pod stays down, the node keeps serving, and the operator has the grace period to react.
 let fate = await readFate()
-while ((fate === 'leaves' && !leave()) || (fate === 'returns' && isNeeded())) {
+while ((fate === 'leaves' && !leave()) || (fate === 'returns' && (await isNeeded()))) {
   await sleep(fate === 'leaves' ? leaveRetryMs : statusRetryMs)
   const next = await readFate()
   // The machine that is down may have served the API too, so the wait outlasts an outage of the API.
