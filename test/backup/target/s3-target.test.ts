@@ -9,7 +9,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { type TestContext, test } from 'node:test'
-import { s3AccessOf, withCaBundle } from '../../../backup/target/s3-access.ts'
+import { openJobArchive } from '../../../backup/open-job-archive.ts'
+import { type S3Access, s3AccessOf, withCaBundle } from '../../../backup/target/s3-access.ts'
 import { withProfile } from '../../../backup/target/s3-profile.ts'
 import { S3Target } from '../../../backup/target/s3-target.ts'
 import { ArchivedFile } from '../../../backup/target/target.ts'
@@ -177,4 +178,17 @@ test('the endpoint comes from a variable, or else from the profile', async (t) =
     assert.equal((await withProfile(s3AccessOf({}))).endpoint, meant, profile)
   }
   assert.equal((await withProfile(s3AccessOf({ AWS_ENDPOINT: other }))).endpoint, other)
+
+  // The keys of a request do not go to the store of the node's profile.
+  const opened: S3Access[] = []
+  const openTarget = (name: string, access: S3Access) => ({ name, index: opened.push(access) })
+  const node = { settings: {}, environment: {}, knownTargets: new Map(), ports: { openTarget } }
+  const request = { target: 's3://backups', unencrypted: true }
+  for (const s3 of [undefined, { accessKeyId: 'id', secretAccessKey: 'key' }])
+    openJobArchive(node as never, 'create', { ...request, s3 }, t.signal)
+  const completed = await Promise.all(opened.map(withProfile))
+  assert.deepEqual(
+    completed.map(({ endpoint }) => endpoint),
+    [meant, undefined]
+  )
 })
