@@ -27,6 +27,7 @@ import type { Config } from './config/schema.ts'
 import { Gateway } from './gateway/gateway.ts'
 import { type ExtraRoutes, type HttpServer, startHttpServer } from './http/http-server.ts'
 import { createNode } from './node/create-node.ts'
+import { keepSecured } from './node/keep-secured.ts'
 import { beginDrain, type Node, startNode, stopNode } from './node/node.ts'
 import { gatewayApiOf, nodeApiOf, supervisedApiOf } from './node/node-api.ts'
 import type { NodePorts } from './node/node-ports.ts'
@@ -36,11 +37,7 @@ import { createGrpcTransport } from './peers/grpc/transport.ts'
 import { withAnyPorts } from './process/any-port.ts'
 import { claimDirectory, markFeatureLevel } from './process/directory-format.ts'
 import { lockDirectory } from './process/directory-lock.ts'
-import {
-  checkProtections,
-  recordProtections,
-  showsSecuredCluster
-} from './process/directory-protections.ts'
+import { checkProtections } from './process/directory-protections.ts'
 import { reserveBytesMin } from './process/disk-watch.ts'
 import { LiveSettings } from './process/live-settings.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
@@ -182,8 +179,7 @@ async function serve(
   let redis: RedisListener
   try {
     const gateway = new Gateway(gatewayApi, connectionsMax(config), parts.tracer)
-    await recordProtections(config, node.cluster.tokens.all, log)
-    keepJoinedClusterSecured(node, gateway)
+    gateway.authenticator.openness = await keepSecured(node)
     http = await startHttpServer(api, gateway, { tls: parts.tls.http, supervisor, extraRoutes })
     redis = new RedisListener(redisApiOf(node), gateway)
     if (supervisor === null) await redis.listen()
@@ -213,19 +209,6 @@ async function serve(
   await drainAndStop(node, [http, redis], supervised).finally(stopFollowing)
   log.info({}, 'stopped')
   return stopping.signal.aborted ? null : failure
-}
-
-/**
- * An empty directory remembers nothing, so a node that has lost both its disk and its root token learns from its cluster. A
- * token that is created while the node runs belongs to a rolling restart that secures the cluster, and changes nothing.
- */
-function keepJoinedClusterSecured({ cluster, clock }: Node, { authenticator }: Gateway): void {
-  if (cluster.id !== null) return
-  const startedMs = clock.now()
-  cluster.tokens.onChange(() => {
-    const earlier = cluster.tokens.all.filter(({ createdAtMs }) => createdAtMs < startedMs)
-    if (showsSecuredCluster(earlier)) authenticator.endOpenAccess()
-  })
 }
 
 /** Returns the function that a failure of the node calls. It has the database reopened if that can help, and else stops the process. */

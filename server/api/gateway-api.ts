@@ -26,6 +26,9 @@ export interface GatewayApi {
  */
 export type TokenDoubt = 'former-member' | 'isolated' | 'not-caught-up'
 
+/** Whether the cluster lets a node without a root token serve. It is `unknown` until an entering node has the cluster's records. */
+export type Openness = 'open' | 'unknown' | 'closed'
+
 /** The state of the node that decides whether a request may run. */
 export interface AdmissionApi {
   /** Returns why the node does not serve data, or null if it does. */

@@ -8,6 +8,7 @@ import { hasFixedAddress, type Member, nextVersion } from '../../ring/member.ts'
 import { unnamedRegion } from '../../ring/replication.ts'
 import { allPartitions, memberIn, type Ring, ringOf } from '../../ring/ring.ts'
 import { firstGeneration, type Generation, storedBucket } from '../../storage/rows/stored-bucket.ts'
+import { tokenNeedKind } from './access/token-needs.ts'
 import { accessTokenKind, type TokenRecord } from './access/token-record.ts'
 import { Absentees } from './buckets/absentees.ts'
 import { bucketKind } from './buckets/bucket-kind.ts'
@@ -49,6 +50,7 @@ export class ClusterState {
   readonly buckets: Records<BucketRecord>
   readonly generations: KnownGenerations
   readonly tokens: Records<TokenRecord>
+  readonly tokenNeeds: Records<number>
   readonly featureLevels: Records<number>
   readonly #options: OwnSettings
   readonly #records: Records<ClusterMetadata>
@@ -68,6 +70,7 @@ export class ClusterState {
     this.generations = new KnownGenerations(this.buckets)
     this.absentees = new Absentees(table, (bucket) => this.bucketRecord(bucket))
     this.tokens = table.register(accessTokenKind)
+    this.tokenNeeds = table.register(tokenNeedKind)
     this.featureLevels = table.register(featureLevelKind)
     this.#options = options
     this.#records = table.register(metadataKind)

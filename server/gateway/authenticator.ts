@@ -1,7 +1,7 @@
 import { timingSafeEqual } from 'node:crypto'
 import type { Clock } from '../../core/ports.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
-import type { AdmissionApi, TokenDoubt } from '../api/gateway-api.ts'
+import type { AdmissionApi, Openness, TokenDoubt } from '../api/gateway-api.ts'
 import { allBuckets, type Grant } from '../cluster/access/permissions.ts'
 import { tokenStateOf } from '../cluster/access/token-record.ts'
 import type { Credential } from './credential.ts'
@@ -43,9 +43,16 @@ const rejectionByDoubt: Readonly<Record<TokenDoubt, Rejection>> = {
     'this node has just started and has not compared its tokens with a peer; retry, use another node, or use the root token'
   )
 }
-const lacksRootToken = rejectAsNotReady(
-  'this node has joined a cluster that requires tokens, so it serves no client until it starts with http.auth.rootTokenFile'
-)
+/** What every sender is on a node without a root token. */
+const anyoneIf: Readonly<Record<Openness, Grant | Rejection>> = {
+  open: openGrant,
+  unknown: rejectAsNotReady(
+    'this node has just entered a cluster and does not know yet whether that requires tokens; retry'
+  ),
+  closed: rejectAsNotReady(
+    'this node has joined a cluster that requires tokens, so it serves no client until it starts with http.auth.rootTokenFile'
+  )
+}
 /** An unknown token is compared with this hash, so that it takes as long to refuse as a wrong secret. */
 const noHash = Buffer.alloc(32)
 
@@ -61,8 +68,7 @@ export class Authenticator {
   readonly #clock: Clock
   /** Null on a node without authentication. */
   readonly #root: RootTokens | null
-  /** What every sender is on a node without authentication. */
-  #anyone: Grant | Rejection = openGrant
+  openness: () => Openness = () => 'open'
 
   /** Errors: AnnealError if the root token cannot be read. */
   constructor({ config, clock, log }: NodeEnvironment, admission: AdmissionApi) {
@@ -74,7 +80,7 @@ export class Authenticator {
 
   /** Returns what the sender of an access token may do, or why the token is refused. */
   identify(sent: Credential | null): Grant | Rejection {
-    if (this.#root === null) return this.#anyone
+    if (this.#root === null) return anyoneIf[this.openness()]
     if (sent === null) return missing
     if (this.#root.has(sent.hash)) return rootGrant
     const token = this.#admission.findToken(sent.id)
@@ -84,11 +90,6 @@ export class Authenticator {
     if (state === 'active') return this.#doubt ?? token
     const what = state === 'revoked' ? 'was revoked' : 'has expired'
     return rejection(`the token ${token.name} ${what}: ask for a new one`, token.name)
-  }
-
-  /** Makes a node without authentication refuse every request that would need a token. */
-  endOpenAccess(): void {
-    this.#anyone = lacksRootToken
   }
 
   /** Whether the root token file is unusable, so that the previous root token is in force. */

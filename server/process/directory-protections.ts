@@ -3,7 +3,8 @@
  * node starts without that protection only after the operator has deleted the file. Earlier releases ignore the files.
  */
 
-import { open, readdir, writeFile } from 'node:fs/promises'
+import { closeSync, existsSync, fsyncSync, openSync, writeFileSync } from 'node:fs'
+import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Log } from '../../core/ports.ts'
 import { type Contradiction, refuseContradictions } from '../config/config-error.ts'
@@ -47,7 +48,7 @@ const protections: readonly Protection[] = [
   }
 ]
 
-/** Stays when the operator deletes `requires-tokens`, so that the stored tokens do not bring that file back. */
+/** Stays when the operator deletes `requires-tokens`, so that the records of the cluster do not bring that file back. */
 const hadTokens = 'had-tokens'
 
 /** Errors: ConfigError if the settings lack a protection that the data directory requires. */
@@ -59,45 +60,52 @@ export async function checkProtections(config: Config): Promise<void> {
   )
 }
 
-type StoredTokens = readonly { readonly createdBy: string }[]
-
-/** Whether a token was created with another token. One that an open node has created only precedes the securing of a cluster. */
-export function showsSecuredCluster(stored: StoredTokens): boolean {
-  return stored.some(({ createdBy }) => createdBy !== '')
+/** What the data directory says about tokens. `given-up` means that the operator has deleted `requires-tokens`. */
+export async function tokensOfDirectory({
+  node
+}: Config): Promise<'required' | 'given-up' | 'unknown'> {
+  const names = await readdir(node.data)
+  if (names.includes(tokens.file)) return 'required'
+  return names.includes(hadTokens) ? 'given-up' : 'unknown'
 }
 
-/**
- * Records the protections of the settings. Call it before the node serves a client. A directory of an earlier release, or a
- * clone, has no record, so its stored tokens count too.
- *
- * Errors: ConfigError if those show that the settings would open the directory.
- */
-export async function recordProtections(
-  config: Config,
-  stored: StoredTokens,
-  log: Log
-): Promise<void> {
-  const { data } = config.node
-  const names = await readdir(data)
-  const wasSecured = !names.includes(hadTokens) && showsSecuredCluster(stored)
-  const required = protections.filter((one) => one.isOn(config) || (one === tokens && wasSecured))
+/** Records the protections of the settings. It blocks, so that the node serves no data before the files are durable. */
+export function recordProtections(config: Config, log: Log): void {
+  record(
+    protections.filter(({ isOn }) => isOn(config)),
+    config,
+    log
+  )
+}
+
+/** Records that the directory needs tokens, although the settings have no root token. */
+export function recordNeedForTokens(config: Config, log: Log): void {
+  record([tokens], config, log)
+}
+
+/** Errors: always the ConfigError of a node that lacks the root token which its directory requires. */
+export function refuseLossOfTokens(config: Config): void {
+  refuseLossOf([tokens], config)
+}
+
+function record(required: readonly Protection[], { node }: Config, log: Log): void {
   const files = required.map(({ file }) => file).concat(required.includes(tokens) ? hadTokens : [])
   try {
-    for (const file of files) if (!names.includes(file)) await createDurably(data, file)
+    for (const file of files) if (!existsSync(join(node.data, file))) createDurably(node.data, file)
   } catch (error) {
     // A node must start on a full disk, so that its clients can delete keys.
     log.warn({ error }, 'cannot record in the data directory that it is secured')
   }
-  refuseLossOf(
-    required.filter(({ isOn }) => !isOn(config)),
-    config
-  )
 }
 
-async function createDurably(directory: string, file: string): Promise<void> {
-  await writeFile(join(directory, file), '', { flush: true, mode: 0o600 })
-  const handle = await open(directory, 'r')
-  await handle.sync().finally(() => handle.close())
+function createDurably(directory: string, file: string): void {
+  writeFileSync(join(directory, file), '', { flush: true, mode: 0o600 })
+  const descriptor = openSync(directory, 'r')
+  try {
+    fsyncSync(descriptor)
+  } finally {
+    closeSync(descriptor)
+  }
 }
 
 function refuseLossOf(lost: readonly Protection[], { node }: Config): void {

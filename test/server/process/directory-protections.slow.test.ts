@@ -1,8 +1,11 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { rm, writeFile } from 'node:fs/promises'
+import { connect } from 'node:net'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { AnnealClient } from '../../../client/index.ts'
+import { parseAddress } from '../../../server/config/address.ts'
 import { canSharePorts } from '../../../server/config/processes.ts'
 import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import { rootToken } from '../../processes/harness/root-token.ts'
@@ -68,12 +71,12 @@ test('a directory gives up each protection only once its file is deleted', async
   await serveOnce(node, [...tokens, ...peerTls])
 })
 
-test('a directory without a record is protected by the tokens of a secured cluster', async (t) => {
+test('a directory without a record is protected by the records of its cluster', async (t) => {
   const { node, tokens, remove } = await plannedNode(t)
   await createToken(node, [], 'made-while-open')
   await serveOnce(node, [])
   await createToken(node, tokens, 'made-by-root')
-  // The directory is now as 0.8.0 leaves it.
+  // A clone has neither file.
   await remove('requires-tokens')
   await remove('had-tokens')
   for (const _ of [1, 2]) assert.deepEqual(await refusal(node, []), ['requires-tokens'])
@@ -84,21 +87,79 @@ test('a directory without a record is protected by the tokens of a secured clust
   assert.deepEqual(await refusal(node, []), ['requires-tokens'])
 })
 
-test('a member that has lost its disk and its root token serves no client', async (t) => {
+async function securedCluster(t: TestContext, more: readonly string[] = []) {
   const { tokens } = await plannedNode(t)
-  const cluster = await ClusterProcess.plan({ nodes: 3, partitions: 8, set: ['http.drainMs=0'] })
+  const set = ['http.drainMs=0', ...more]
+  const cluster = await ClusterProcess.plan({ nodes: 3, partitions: 8, servesRedis: true, set })
   t.after(() => cluster.stop())
   await Promise.all(cluster.nodes.map((node) => node.start(tokens)))
   const client = new AnnealClient({ nodes: cluster.urls, token: rootToken })
-  await client.createToken('application', {})
   await client.put('b', 'k', 'secret')
+  return { cluster, client }
+}
+
+async function startWiped(node: ServerProcess): Promise<void> {
+  await node.end('SIGKILL')
+  await rm(node.settings.data, { recursive: true })
+  await node.start([])
+}
+
+async function assertClosed(node: ServerProcess): Promise<void> {
+  for (const path of ['/kv/b/k', '/admin/keys/b/k', '/metrics']) {
+    const answer = await fetch(`${node.url}${path}`)
+    assert.equal(answer.status, 503, path)
+    assert.match(await answer.text(), /cluster that requires tokens/)
+  }
+  const socket = connect(parseAddress(node.settings.redis ?? ''))
+  socket.write('GET k\r\n')
+  assert.match(`${await once(socket, 'data')}`, /^-LOADING .*requires tokens/)
+  socket.destroy()
+}
+
+test('a member that has lost its disk and its root token serves no client, until all have given tokens up', async (t) => {
+  const { cluster, client } = await securedCluster(t)
   const wiped = cluster.node(3)
-  await wiped.end('SIGTERM')
-  await rm(wiped.settings.data, { recursive: true })
-  await wiped.start([])
-  const answer = await fetch(`${wiped.url}/kv/b/k`)
-  assert.equal(answer.status, 503)
-  assert.match(await answer.text(), /requires tokens/)
+  await startWiped(wiped)
+  await assertClosed(wiped)
+  await wiped.end('SIGKILL')
+  assert.deepEqual(await refusal(wiped, []), ['requires-tokens'])
+
+  await client.createToken('application', {})
+  for (const node of cluster.nodes.toReversed()) {
+    await node.end('SIGTERM')
+    await rm(join(node.settings.data, 'requires-tokens'))
+    await node.start([])
+  }
+  await startWiped(wiped)
+  assert.equal(await (await fetch(`${wiped.url}/kv/b/k`)).text(), 'secret')
+})
+
+test('at the last feature level, a created token shows that the cluster needs tokens', async (t) => {
+  const { cluster, client } = await securedCluster(t, ['cluster.maxFeatureLevel=4'])
+  await assert.rejects(client.createToken('prometheus', { role: 'metrics' }), /feature level 5/)
+  await client.createToken('application', {})
+  await startWiped(cluster.node(3))
+  await assertClosed(cluster.node(3))
+})
+
+test('the other members serve while the first one needs tokens, and a move to TLS that never became ready can be undone', async (t) => {
+  const { tokens, clientTls, peerTls } = await plannedNode(t)
+  const cluster = await ClusterProcess.start({ nodes: 2, partitions: 8, set: ['http.drainMs=0'] })
+  t.after(() => cluster.stop())
+  const [other, moved] = [cluster.node(1), cluster.node(2)]
+  await moved.end('SIGTERM')
+  const from = moved.log.length
+  moved.spawn([...tokens, ...clientTls, ...peerTls])
+  await moved.logged(/^peer refused$/, from)
+  await moved.end('SIGTERM')
+  await moved.start([])
+  assert.equal((await fetch(`${moved.url}/buckets`)).status, 200)
+
+  await moved.end('SIGTERM')
+  await moved.start(tokens)
+  // A change of the tokens brings the other member all records.
+  await new AnnealClient({ nodes: [other.url] }).createToken('application', {})
+  assert.equal((await fetch(`${other.url}/buckets`)).status, 200)
 })
 
 test('a host of several processes refuses too', { skip: !canSharePorts }, async (t) => {
