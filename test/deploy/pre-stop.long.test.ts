@@ -167,6 +167,8 @@ test('a pod waits while a real partner is down, and while it is refilled', { ski
     return (await api.preStop(pod.id, pod.url)).stderr
   }
   await first.until('may stop', async () => (await hookSays(first)) === '')
+  // This pod does not stop after its hook, so it takes its announcement back.
+  await fetch(`${first.url}/admin/about-to-stop`, { method: 'DELETE' })
 
   await second.end('SIGKILL')
   assert.match(await hookSays(first), /waits for anneal-1,/)
