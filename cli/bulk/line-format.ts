@@ -3,11 +3,12 @@
 import { isUtf8 } from 'node:buffer'
 import type { ListedItem, NewSibling } from '../../client/index.ts'
 import { asBuffer } from '../../core/bytes.ts'
+import { collectionTypeOf } from '../../core/collection-json.ts'
 import { messageOf } from '../../core/errors.ts'
 import { hasTooManyValues } from '../../core/json.ts'
 import { collectionMembersMax, metaEntriesMax, siblingsCeiling } from '../../core/limits.ts'
 import { utf8Text } from '../../core/typed-text.ts'
-import { Collection, collectionTypeOf } from '../../server/redis/commands/collection.ts'
+import { Collection } from '../../server/redis/commands/collection.ts'
 import { type BucketType, bucketTypes } from '../../storage/rows/stored-bucket.ts'
 
 export interface LineSibling extends NewSibling {

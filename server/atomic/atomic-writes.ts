@@ -11,7 +11,7 @@ import { keyText } from '../../core/key-text.ts'
 import { atomicKeysMax, atomicValueBytesMax } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import type { Conditions } from '../data/conditions.ts'
+import { type Conditions, namesOneRevision } from '../data/conditions.ts'
 import type { ConsistentKeys } from '../data/consistent-keys.ts'
 import type { KeyView, Started, WriteRequest } from '../data/data-request.ts'
 import type { DataService } from '../data/data-service.ts'
@@ -21,7 +21,7 @@ import type { CommandRouter } from '../paxos/command-router.ts'
 import { checkArrival } from '../paxos/late-arrival.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
 import type { Body } from '../peers/requests.ts'
-import { checkContentType, checkValueSize } from '../quorum/write/value-limits.ts'
+import { checkPut } from '../quorum/write/value-limits.ts'
 import {
   type AtomicCall,
   type CallOutcome,
@@ -84,7 +84,6 @@ export interface Locks {
 
 /** The outcome of a call that has written nothing, and whose checks or reads have held at one instant. */
 export const proven = { kind: 'committed', isOwn: false } as const
-const oneEtag = /^"?\d+"?$/
 
 /** Coordinates the atomic writes and the snapshots that this node's clients send. */
 export class AtomicWrites {
@@ -135,10 +134,7 @@ export class AtomicWrites {
       const message = `the values of an atomic write have ${bytes} bytes together, and the limit is ${atomicValueBytesMax}: store the large ones under keys of their own first`
       throw new AnnealError('value_too_large', message)
     }
-    for (const put of puts) {
-      checkValueSize(put, this.context.config.limits)
-      checkContentType(put.contentType)
-    }
+    for (const put of puts) checkPut(put, this.context.config.limits)
     const timed = this.#data.timed(options, bytes)
     // Rule 11: the keys name one generation of the bucket, and so does every step.
     await this.#data.writeKeys(bucket, [...parts.keys()], timed, puts.length > 0, (keys, request) =>
@@ -281,7 +277,7 @@ export class AtomicWrites {
     try {
       for (const [place, { key, conditions }] of call.parts.entries()) {
         // Calls that name a key's ETag form no long line, because one commit makes them all fail.
-        if (oneEtag.test(conditions?.ifMatch ?? '')) continue
+        if (namesOneRevision(conditions)) continue
         const turn = this.#lines.enter(key.id, call.request)
         hasWaited ||= turn !== true
         if (turn !== true && !(await turn)) return { kind: 'conflict', place }
@@ -388,7 +384,7 @@ export class AtomicWrites {
     const first = await this.#checkAll(call)
     const unmet = first.findIndex((reply) => !holds(reply))
     if (unmet >= 0) return { kind: 'unmet', place: unmet }
-    const namesEtags = call.parts.every(({ conditions }) => oneEtag.test(conditions?.ifMatch ?? ''))
+    const namesEtags = call.parts.every(({ conditions }) => namesOneRevision(conditions))
     return namesEtags
       ? proven
       : this.secondPass(
@@ -432,7 +428,7 @@ export class AtomicWrites {
 
   #partOf(bucket: string, key: ObjectKey, { conditions, write }: AtomicPart): GivenPart {
     if (!write) return { key, conditions, write }
-    if (write.keepsExpiry && !oneEtag.test(conditions?.ifMatch ?? ''))
+    if (write.keepsExpiry && !namesOneRevision(conditions))
       throw badBody('a put with keepTtl needs the ETag of its key in ifMatch: read the key first')
     const ttlSeconds = write.ttlSeconds ?? this.context.cluster.propertiesOf(bucket).ttlSeconds
     return { key, conditions, write: { ...write, ttlMs: Math.ceil(1000 * (ttlSeconds ?? 0)) } }

@@ -29,13 +29,17 @@ export function unmetCondition(
   return ifNoneMatch !== undefined && listsEtag(ifNoneMatch, etag) ? unmet('If-None-Match') : null
 }
 
+/** Whether a write applies only to one revision of a consistent key, so that a read before it finds the value that it replaces. */
+export function namesOneRevision(conditions: Conditions | undefined): boolean {
+  return /^"?\d+"?$/.test(conditions?.ifMatch ?? '')
+}
+
 /** Says why a type of bucket cannot keep the conditions of a write, as the end of a sentence. Returns null if it can. */
 export function whyNotKept(type: BucketType, { ifMatch, ifNoneMatch }: Conditions): string | null {
   if (type === 'consistent') return null
   if (ifNoneMatch !== undefined)
     return 'so several clients could claim this key at once: claim keys in a bucket of the type consistent'
-  // In the other types, the values of all winners stay.
-  if (ifMatch !== undefined && type === 'lww')
-    return 'so several writes with one If-Match could succeed, and all but one would be lost: use a bucket of the type consistent, or leave the condition out'
-  return null
+  // Among siblings, the values of all winners stay.
+  if (ifMatch === undefined || type === 'siblings') return null
+  return 'so several writes with one If-Match could succeed, and one could undo another: use a bucket of the type consistent, or leave the condition out'
 }

@@ -1,11 +1,11 @@
 import { assert } from '../../core/assert.ts'
 import { ByteReader, equalBytes, noBytes } from '../../core/bytes.ts'
-import { AnnealError, badBody } from '../../core/errors.ts'
+import { AnnealError, badBody, badParameter } from '../../core/errors.ts'
 import { checksum64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { revisionIn } from '../../storage/versions/acceptance.ts'
 import { decodeObject, isLargeValue } from '../../storage/versions/object-codec.ts'
-import type { Version, Versions } from '../../storage/versions/version.ts'
+import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
 import { incarnationLength, makeActor } from '../../storage/versions/version-vector.ts'
 import { versionOf } from '../paxos/apply-commands.ts'
 import { type Command, type CommandReply, findReceipt, notApplied } from '../paxos/command.ts'
@@ -17,6 +17,7 @@ import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { noReplicas } from '../quorum/quorum.ts'
 import type { ReplicaReader } from '../quorum/read/replica-reader.ts'
 import type { SetReply } from '../quorum/write/set-siblings.ts'
+import { namesOneRevision } from './conditions.ts'
 import {
   type IncrementReply,
   type IncrementRequest,
@@ -32,6 +33,7 @@ import {
   type WriteReply,
   type WriteRequest
 } from './data-request.ts'
+import { keptMetaOf } from './kept-properties.ts'
 import {
   checkApplied,
   deleteCommand,
@@ -92,7 +94,8 @@ export class ConsistentKeys implements KeyService {
   }
 
   async put(bucket: string, key: ObjectKey, request: Started<PutRequest>): Promise<WriteReply> {
-    const { value: bytes, contentType, meta, conditions } = request
+    const { value: bytes, contentType, conditions } = request
+    const meta = request.keepsMeta ? await this.#keptMeta(key, request) : request.meta
     const value = { bytes, contentType, meta, expiresAtMs: 0 }
     const commandOf = request.keepsExpiry ? replaceCommand : putCommand
     const command = commandOf(value, this.#ttlMs(bucket, request), conditions)
@@ -103,6 +106,16 @@ export class ConsistentKeys implements KeyService {
     const timeMs = Number(textOfResult(reply.result))
     const written = versionOf({ value: { ...value, expiresAtMs }, revision, timeMs }, noDot, 1)
     return writeReplyOf(reply, viewOf(reply, [written]))
+  }
+
+  /** Reads the metadata that a put keeps. A key whose metadata changes afterwards gets another ETag, so the put fails. */
+  async #keptMeta(key: ObjectKey, request: Started<PutRequest>): Promise<Meta> {
+    if (!namesOneRevision(request.conditions)) {
+      const message =
+        'in a consistent bucket, keepMeta needs the ETag of the key in If-Match: read the key first'
+      throw notApplied(badParameter('keepMeta', message))
+    }
+    return keptMetaOf((await this.#read(key, request)).view.siblings)
   }
 
   async delete(

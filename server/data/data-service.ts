@@ -25,7 +25,7 @@ import { ownRequest, type RequestRecord } from '../process/request-record.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { badContext, LaterGenerationError } from '../quorum/signed-context.ts'
 import { type SetReply, survivorsOf } from '../quorum/write/set-siblings.ts'
-import { checkContentType, checkSiblings, checkValueSize } from '../quorum/write/value-limits.ts'
+import { checkPut, checkSiblings } from '../quorum/write/value-limits.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
 import type { BucketTransitions } from './bucket-transitions.ts'
 import { whyNotKept } from './conditions.ts'
@@ -56,6 +56,7 @@ import type { Tenants } from './tenants.ts'
 const specialties = { crdt: 'documents', consistent: 'increment, touch and atomic writes' }
 /** How often a request starts again because a new generation of its bucket has overtaken it. */
 const generationsPerRequestMax = 4
+const refusals = ['precondition_failed', 'wrong_type', 'idempotency_unsupported', 'bad_context']
 
 /** The service for each type of bucket. */
 interface KeyServices extends Record<BucketType, KeyService> {
@@ -123,14 +124,13 @@ export class DataService {
   }
 
   /**
-   * Writes a value. Errors: `bad_key`, `bad_context`, `value_too_large`, `precondition_failed`, `wrong_type`,
+   * Writes a value. Errors: `bad_key`, `bad_context`, `bad_body`, `value_too_large`, `precondition_failed`, `wrong_type`,
    * `quota_exceeded`, and the errors of `WriteCoordinator.write` or `CommandRouter.run`.
    */
   put(bucket: string, name: string, options: PutRequest): Promise<WriteReply> {
     const request = this.timed(options, options.value.length)
     return this.#write('any', bucket, name, request, (key) => {
-      checkValueSize(request, this.#context.config.limits)
-      checkContentType(request.contentType)
+      checkPut(request, this.#context.config.limits)
       const checked = withDatabaseQuorums(this.#context, bucket, this.#unlessFull(bucket, request))
       return this.#serviceOf(key).put(bucket, key, checked)
     })
@@ -382,6 +382,11 @@ export class DataService {
       if (refusal !== null) return refusal
       const notKept = request.conditions && whyNotKept(type, request.conditions)
       if (notKept) return this.#refuseType('wrong_type', bucket, key, request, notKept)
+      if (request.context !== undefined && type === 'consistent') {
+        const reason =
+          'so its keys have no Causal-Context, and nothing was written: give the ETag of the key in If-Match instead'
+        return this.#refuseType('bad_context', bucket, key, request, reason)
+      }
       if (neededType !== 'any' && neededType !== type) {
         const reason = `and only a ${neededType} bucket has ${specialties[neededType]}: use a bucket of that type, or give a bucket without keys {"type":"${neededType}"}`
         return this.#refuseType('wrong_type', bucket, key, request, reason)
@@ -427,7 +432,7 @@ export class DataService {
    * replica that knows the new generation refuses the read and tells this node, and the request then starts again. Without a quorum, the type is uncertain.
    */
   async #refuseType(
-    code: 'wrong_type' | 'idempotency_unsupported',
+    code: 'wrong_type' | 'idempotency_unsupported' | 'bad_context',
     bucket: string,
     key: ObjectKey,
     request: Started<WriteRequest>,
@@ -452,6 +457,5 @@ function hasDeadline<Request extends RequestOptions>(
 
 /** Whether the error of a write proves that the write has had no effect. */
 function hadNoEffect({ code, details }: AnnealError): boolean {
-  const isRefusal = ['precondition_failed', 'wrong_type', 'idempotency_unsupported'].includes(code)
-  return isRefusal || details['stored'] === false || details['applied'] === false
+  return refusals.includes(code) || details['stored'] === false || details['applied'] === false
 }

@@ -1,7 +1,6 @@
 import { totalLength } from '../../core/bytes.ts'
 import { AnnealError, badBody } from '../../core/errors.ts'
 import { contextEntriesMax } from '../../core/limits.ts'
-import type { QuorumSpec } from '../../ring/replication.ts'
 import { emptyDocument } from '../../storage/documents/document.ts'
 import { stateContentType } from '../../storage/documents/document-codec.ts'
 import {
@@ -30,7 +29,6 @@ import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import { canReadAllCopies } from '../quorum/write/confirm-document.ts'
 import type { SetReply } from '../quorum/write/set-siblings.ts'
-import { notStored } from '../quorum/write/write-errors.ts'
 import {
   etagOf,
   type KeyService,
@@ -43,15 +41,7 @@ import {
   type WriteReply,
   type WriteRequest
 } from './data-request.ts'
-import {
-  asShownAt,
-  checkConditions,
-  deleteWriteOf,
-  etagOfAll,
-  QuorumKeys,
-  quorumSpecFor,
-  writeContextOf
-} from './quorum-keys.ts'
+import { asShownAt, deleteWriteOf, etagOfAll, QuorumKeys, writeContextOf } from './quorum-keys.ts'
 
 type ShownKey = Omit<KeyView, keyof ReplicaCounts>
 
@@ -116,20 +106,20 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
   /** Applies the operations of a request to a document, in one write. */
   async patch(bucket: string, key: ObjectKey, request: Started<PatchRequest>): Promise<WriteReply> {
     const { clock, cluster } = this.context
-    const { operations, ttlSeconds } = request
+    const { operations, ttlSeconds, keepsExpiry } = request
     const seen = this.decodeContext(key, request)
-    const found = await this.#readBeforePatch(bucket, key, request, seen)
     const removes = operations.some(isRemoval)
+    const found = removes ? await this.#readBeforeRemoval(bucket, key, request, seen) : []
     let observed: Patch['observed'] = null
-    if (removes && this.#hasSeenAll(found, seen, request)) {
+    if (seen !== null && found.length > 0 && found.every(({ dot }) => covers(seen.context, dot))) {
       // A context may have had no room for the whole observation, so it is taken from the state that was read.
       const observe = () => wholeObservationOf(found, clock.now())
       observed = await this.#inTurn(valueBytesOf(found), request, observe)
     } else if (removes && seen !== null) observed = seen.observed ?? nothingObserved
     const patch = {
       operations,
-      ttlMs: ttlSeconds === undefined ? null : ttlSeconds * 1000,
-      defaultTtlMs: (cluster.propertiesOf(bucket).ttlSeconds ?? 0) * 1000,
+      ttlMs: ttlSeconds === undefined || keepsExpiry ? null : ttlSeconds * 1000,
+      defaultTtlMs: (ttlSeconds ?? cluster.propertiesOf(bucket).ttlSeconds ?? 0) * 1000,
       observed
     }
     const write = writeOfPatch(patch, found)
@@ -174,42 +164,16 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     await this.write(bucketNameOf(key.bucket), key, write, request)
   }
 
-  /** Whether the client has seen all versions that were found: by its context, or else by its conditions. */
-  #hasSeenAll(
-    found: Versions,
-    seen: ClientContext | null,
-    request: Started<PatchRequest>
-  ): boolean {
-    if (seen === null) return request.conditions !== undefined
-    return found.length > 0 && found.every(({ dot }) => covers(seen.context, dot))
-  }
-
-  /**
-   * Reads a document for a precondition, or so that a removal covers all acknowledged writes although its coordinator
-   * may have missed some. Unless the request names `r`, a removal needs no more replicas than its write.
-   */
-  async #readBeforePatch(
+  /** Reads a document before a removal, which must cover all acknowledged writes although its coordinator may have missed some. */
+  async #readBeforeRemoval(
     bucket: string,
     key: ObjectKey,
     request: Started<PatchRequest>,
     seen: ClientContext | null
   ): Promise<Versions> {
-    const { conditions, operations } = request
-    if (conditions === undefined && !operations.some(isRemoval)) return []
-    const read = (r: QuorumSpec | undefined) => this.read(bucket, key, { ...request, r }, seen)
-    try {
-      const found = await read(request.r).catch((thrown: unknown) => {
-        const lacksReplicas = AnnealError.from(thrown).code === 'quorum_unavailable'
-        const needsReadQuorum = request.r !== undefined || conditions !== undefined
-        if (!lacksReplicas || needsReadQuorum) throw thrown
-        return read(quorumSpecFor(this.context, 'w', bucket, request))
-      })
-      if (conditions !== undefined) checkConditions(request, await this.viewOf(key, found, request))
-      if (request.onlySeen) this.checkAllSeen(found.versions, seen)
-      return found.versions
-    } catch (thrown) {
-      throw AnnealError.from(thrown).code === 'precondition_failed' ? thrown : notStored(thrown)
-    }
+    const { versions } = await this.readWithinReach(bucket, key, request, request.r, seen)
+    if (request.onlySeen) this.checkAllSeen(versions, seen)
+    return versions
   }
 
   protected async viewOf(

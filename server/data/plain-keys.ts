@@ -1,7 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { modeOf } from '../../storage/rows/stored-bucket.ts'
-import { expiryOf } from '../../storage/versions/lifetime.ts'
 import { contextOfShown } from '../../storage/versions/shortened-context.ts'
 import {
   isLive,
@@ -23,6 +22,7 @@ import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import type { WriteResult } from '../quorum/write/key-write.ts'
 import { type SetReply, siblingsToWrite } from '../quorum/write/set-siblings.ts'
+import { listsEtag } from './conditions.ts'
 import {
   etagOf,
   type KeyService,
@@ -34,6 +34,7 @@ import {
   type WriteReply,
   type WriteRequest
 } from './data-request.ts'
+import { keptExpiryOf, keptMetaOf } from './kept-properties.ts'
 import {
   asShownAt,
   checkConditions,
@@ -50,23 +51,26 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     const ttlSeconds =
       request.ttlSeconds ?? this.context.cluster.propertiesOf(bucket).ttlSeconds ?? 0
     const write = putWriteOf(request, expiryAfter(ttlSeconds * 1000), seen)
-    if (request.keepsExpiry) return this.#putKeepingExpiry(bucket, key, write, request)
+    if (request.keepsExpiry || request.keepsMeta) return this.#edit(bucket, key, write, request)
     return this.#write(bucket, key, write, request)
   }
 
-  /** Reads the key, and gives the new value the expiry of the sibling that lives longest. */
-  async #putKeepingExpiry(
+  /** Reads the key, and gives the new value the properties that it keeps. */
+  async #edit(
     bucket: string,
     key: ObjectKey,
     write: PutWrite,
     request: Started<PutRequest>
   ): Promise<WriteReply> {
-    const { versions } = await this.readBeforeWrite(bucket, key, request)
-    const live = liveVersions(versions, this.context.clock.now())
+    const { versions } = await this.readWithinReach(bucket, key, request, request.r, null)
+    const { keptSibling } = request
+    const live = liveVersions(versions, this.context.clock.now()).filter(
+      (version) => keptSibling === undefined || listsEtag(keptSibling, etagOf(version))
+    )
     if (live.length === 0) return this.#write(bucket, key, write, request)
-    const latestMs = Math.max(...live.map(expiryOf))
-    const expiry = expiryAt(latestMs === Infinity ? 0 : latestMs)
-    return this.#write(bucket, key, { ...write, expiry }, request)
+    const expiry = request.keepsExpiry ? keptExpiryOf(live) : write.expiry
+    const meta = request.keepsMeta ? keptMetaOf(live) : write.meta
+    return this.#write(bucket, key, { ...write, expiry, meta }, request)
   }
 
   async delete(
@@ -75,10 +79,13 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     request: Started<WriteRequest>
   ): Promise<WriteReply> {
     const seen = this.decodeContext(key, request)
-    if (request.onlySeen && modeOf(key) === 'lww') {
+    // In an `lww` bucket, the tombstone wins over all earlier writes, whatever its context has seen.
+    if (seen !== null && modeOf(key) === 'lww') {
       const r = this.deleteReadQuorum(bucket, request)
-      const { versions } = await this.readBeforeWrite(bucket, key, { ...request, r })
-      this.checkAllSeen(versions, seen)
+      const { versions } = await this.readWithinReach(bucket, key, request, r, null)
+      // An older version has already lost to the one that the client has seen.
+      const later = versions.filter(({ timeMs }) => timeMs >= seen.timeMs)
+      this.checkAllSeen(later, seen)
     }
     return this.#write(bucket, key, deleteWriteOf(seen), request)
   }

@@ -125,6 +125,29 @@ export abstract class QuorumKeys {
   }
 
   /**
+   * Like `readBeforeWrite`, with the quorum `r`. If that is out of reach and the request names no `r`, the read needs no more
+   * replicas than its write.
+   */
+  protected async readWithinReach(
+    bucket: string,
+    key: ObjectKey,
+    request: Started<RequestOptions>,
+    r: QuorumSpec | undefined,
+    atLeast: ClientContext | null
+  ): Promise<KeyReadResult> {
+    try {
+      return await this.read(bucket, key, { ...request, r }, atLeast).catch((thrown: unknown) => {
+        if (AnnealError.from(thrown).code !== 'quorum_unavailable' || request.r !== undefined)
+          throw thrown
+        const w = quorumSpecFor(this.context, 'w', bucket, request)
+        return this.read(bucket, key, { ...request, r: w }, atLeast)
+      })
+    } catch (thrown) {
+      throw notStored(thrown)
+    }
+  }
+
+  /**
    * Returns the quorum of the read before a delete. It uses `w` instead of an `r` of one replica: the coordinator could
    * answer such a read alone, and the write needs `w` replicas anyway.
    */
@@ -137,7 +160,7 @@ export abstract class QuorumKeys {
     return typeof w === 'number' && (w < 1 || w > replicas) ? r : w
   }
 
-  /** Checks the read before a delete with `onlySeen`. Errors: `precondition_failed`. */
+  /** Checks the read before a delete that must remove only what its context has seen. Errors: `precondition_failed`. */
   protected checkAllSeen(found: Versions, seen: ClientContext | null): void {
     const live = liveVersions(found, this.context.clock.now())
     if (live.every(({ dot }) => covers(seen?.context ?? emptyVector, dot))) return

@@ -1,9 +1,8 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import { AnnealError, badParameter } from '../../../core/errors.ts'
-import { metaBytesMax, metaEntriesMax } from '../../../core/limits.ts'
+import { badParameter } from '../../../core/errors.ts'
 import { compareByKey } from '../../../core/order.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
-import { headerValue } from '../../quorum/write/value-limits.ts'
+import { checkMeta, headerValue } from '../../quorum/write/value-limits.ts'
 
 const prefix = 'x-meta-'
 
@@ -28,21 +27,10 @@ export function metaOfJson(fields: Readonly<Record<string, string>>): Meta {
 /** Reads the `X-Meta-*` headers of a write, sorted by name. Errors: `bad_parameter`. */
 export function metaOf(headers: IncomingHttpHeaders): Meta {
   const meta: [string, string][] = []
-  let bytes = 0
   for (const name in headers) {
-    if (!name.startsWith(prefix)) continue
-    const text = String(headers[name])
-    // The whole header line counts.
-    bytes += `${name}: ${text}\r\n`.length
-    meta.push([name.slice(prefix.length), text])
+    if (name.startsWith(prefix)) meta.push([name.slice(prefix.length), String(headers[name])])
   }
-  if (meta.length > metaEntriesMax || bytes > metaBytesMax) {
-    throw new AnnealError(
-      'bad_parameter',
-      `there are ${meta.length} X-Meta headers with ${bytes} bytes, names included; the limit is ${metaEntriesMax} with ${metaBytesMax} bytes, so that responses fit through proxies: put the rest into the value`,
-      { parameter: 'X-Meta', metaEntriesMax, metaBytesMax }
-    )
-  }
+  checkMeta(meta)
   if (meta.some(([name]) => name === '')) {
     throw badParameter('X-Meta', 'an X-Meta- header has no name')
   }

@@ -29,6 +29,7 @@ export function patchRequestOf(call: HttpCall, query: DataQuery, body: Uint8Arra
   return {
     ...writeRequestOf(call, query),
     operations: parseOperations(ops),
-    ttlSeconds: ttl
+    ttlSeconds: ttl,
+    keepsExpiry: query.keepTtl === true
   }
 }

@@ -22,7 +22,9 @@ export function putRequestOf(call: HttpCall, query: DataQuery, value: Uint8Array
     value,
     contentType: headers['content-type'] || defaultContentType,
     meta: metaOf(headers),
-    keepsExpiry: query.keepTtl === true,
+    keepsExpiry: query.keepTtl ?? query.sibling !== undefined,
+    keepsMeta: query.keepMeta ?? query.sibling !== undefined,
+    keptSibling: query.sibling,
     returnObject: query.return === 'body'
   })
 }

@@ -9,7 +9,7 @@ import {
   text,
   yesOrNo
 } from '../../../core/schema-parts.ts'
-import { batchResult, etags } from './batch.ts'
+import { batchResult, etags, metaSchema } from './batch.ts'
 import { bucketParams, idempotencyKeySchema, quorumErrors, ttlSchema, writeQuery } from './data.ts'
 
 export const atomicPath = '/atomic/:bucket'
@@ -27,7 +27,7 @@ const write = Type.Object(
       value: text('base64'),
       contentType: anyText,
       ttl: nullable(ttlSchema),
-      meta: Type.Record(anyText, anyText, { 'x-takes': 'a JSON object of strings' }),
+      meta: metaSchema,
       keepTtl: yesOrNo('Keep the expiry of the value whose ETag is in ifMatch'),
       ...conditions
     }).properties

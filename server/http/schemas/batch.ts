@@ -15,17 +15,21 @@ import {
   dataErrors,
   idempotencyKeySchema,
   int64Amount,
+  keepMetaSchema,
+  keepTtlSchema,
   smallAmount,
   ttlSchema,
   writeQuery
 } from './data.ts'
+
+export const metaSchema = Type.Record(anyText, anyText, { 'x-takes': 'a JSON object of strings' })
 
 const givenSibling = Type.Object(
   {
     value: text('base64'),
     ...optionalFields({
       contentType: anyText,
-      meta: Type.Record(anyText, anyText, { 'x-takes': 'a JSON object of strings' }),
+      meta: metaSchema,
       expires: nullable(text("ISO 8601; null: never; absent: the bucket's ttl")),
       lastModified: text('ISO 8601; only selects the winner for an lww bucket'),
       etag: text('Ignored, so that the siblings of a read can be sent back unchanged'),
@@ -53,11 +57,14 @@ const batchOperation = Type.Object(
       value: text('base64'),
       context: nullable(text('From an earlier result; null or empty: none')),
       contentType: anyText,
+      meta: metaSchema,
       ttl: nullable(ttlSchema),
+      keepTtl: keepTtlSchema,
+      keepMeta: keepMetaSchema,
       ifMatch: etags('If-Match'),
       ifNoneMatch: etags('If-None-Match'),
       onlySeen: yesOrNo(
-        'For a delete with a context: in an lww or crdt bucket, 412 if the key has changed'
+        'For a delete with a context: in a crdt bucket, 412 if the key has changed'
       ),
       idempotencyKey: idempotencyKeySchema,
       by: Type.Union([smallAmount, int64Amount]),

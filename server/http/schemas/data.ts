@@ -50,6 +50,13 @@ export const ttlSchema = Type.Integer({
   description: 'Seconds until the value expires; 0: never, even if the bucket has a ttl'
 })
 
+export const keepTtlSchema = yesOrNo(
+  'true: a key that has a value keeps its expiry, and ttl applies only to a new one'
+)
+export const keepMetaSchema = yesOrNo(
+  'true: a key that has a value keeps its metadata. A consistent key needs its ETag in If-Match'
+)
+
 /** A UUID of version 7 (RFC 9562). */
 export const uuidV7Pattern =
   '^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-7[0-9a-fA-F]{3}-[89abAB][0-9a-fA-F]{3}-[0-9a-fA-F]{12}$'

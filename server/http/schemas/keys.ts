@@ -16,6 +16,8 @@ import {
   dataQuery,
   idempotencyKeySchema,
   int64Amount,
+  keepMetaSchema,
+  keepTtlSchema,
   keyParams,
   quorumErrors,
   smallAmount,
@@ -34,7 +36,7 @@ const requestHeaders = {
 const writeConditions = {
   ...requestHeaders,
   'If-Match': text(
-    '412 if the key has another ETag. Atomic only in a consistent bucket, and 409 in an lww bucket'
+    '412 if the key has another ETag. Atomic only in a consistent bucket, and 409 in an lww or crdt bucket'
   ),
   'If-None-Match': text('*: 412 if the key has a value. 409 unless the bucket is consistent'),
   'Idempotency-Key': idempotencyKeySchema,
@@ -163,16 +165,16 @@ const putResponses = {
 const returnBody = Type.Literal('body', { description: 'Respond as to a GET, with 200 or 300' })
 
 export const putSchema = {
-  ...operation('data', 'Write a key', putResponses, ...writeErrors, 'value_too_large'),
+  ...operation('data', 'Write a key', putResponses, ...writeErrors, 'bad_body', 'value_too_large'),
   // OpenAPI has no wildcard for parameters, so a generated client would send the name with its star.
   description: 'The headers whose names begin with X-Meta- are stored with the value.',
   params: keyParams,
   querystring: optionalFields({
     ...writeQuery,
     ttl: ttlSchema,
-    keepTtl: Type.Boolean({
-      description: 'true: if the key has a value, the new one keeps its expiry'
-    }),
+    keepTtl: keepTtlSchema,
+    keepMeta: keepMetaSchema,
+    sibling: text('The ETag of the one sibling whose expiry and metadata the new value keeps'),
     return: returnBody
   }),
   headers: optionalFields(writeConditions),
@@ -214,6 +216,7 @@ export const patchSchema = {
     'value_too_large'
   ),
   ...writeParts,
+  querystring: optionalFields({ ...writeQuery, ttl: ttlSchema, keepTtl: keepTtlSchema }),
   body: Type.Object({
     ops: Type.Array(documentOperation, { minItems: 1, maxItems: patchOperationsMax }),
     ttl: Type.Optional(ttlSchema)
@@ -235,6 +238,7 @@ const newNumber = {
 }
 const commandErrors = [
   ...quorumErrors,
+  'bad_context',
   ...idempotencyErrors,
   'precondition_failed',
   'bucket_dropped',

@@ -1,5 +1,15 @@
-import { AnnealError, badParameter } from '../../../core/errors.ts'
-import { contentTypeBytesMax, metaEntriesMax } from '../../../core/limits.ts'
+import {
+  collectionForms,
+  collectionTypeOf,
+  parseCollection
+} from '../../../core/collection-json.ts'
+import { AnnealError, badBody, badParameter } from '../../../core/errors.ts'
+import {
+  collectionMembersMax,
+  contentTypeBytesMax,
+  metaBytesMax,
+  metaEntriesMax
+} from '../../../core/limits.ts'
 import { sumOf } from '../../../core/lists.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 import type { Sibling } from '../../../storage/versions/write.ts'
@@ -7,6 +17,29 @@ import { objectBytesOf } from '../../config/object-bytes.ts'
 import type { Config } from '../../config/schema.ts'
 
 type Content = Pick<Sibling, 'value' | 'contentType'>
+
+/** Checks the value of a client's put. Errors: `value_too_large`, `bad_parameter`, `bad_body`. */
+export function checkPut(put: Content, limits: Config['limits']): void {
+  checkValueSize(put, limits)
+  checkContentType(put.contentType)
+  const type = collectionTypeOf(put.contentType)
+  if (type === undefined || parseCollection(type, put.value) !== null) return
+  throw badBody(
+    `the value is not a valid ${put.contentType}, so Redis would take it for a string, and nothing was written: give it 1 to ${collectionMembersMax} items as in ${collectionForms[type].example}, or give it another content type`
+  )
+}
+
+/** Errors: `bad_parameter`. */
+export function checkMeta(meta: Meta): void {
+  // The whole header line counts.
+  const bytes = sumOf(meta, ([name, text]) => `x-meta-${name}: ${text}\r\n`.length)
+  if (meta.length <= metaEntriesMax && bytes <= metaBytesMax) return
+  throw new AnnealError(
+    'bad_parameter',
+    `there are ${meta.length} X-Meta headers with ${bytes} bytes, names included; the limit is ${metaEntriesMax} with ${metaBytesMax} bytes, so that responses fit through proxies: put the rest into the value`,
+    { parameter: 'X-Meta', metaEntriesMax, metaBytesMax }
+  )
+}
 
 /** Checks the size of a value. Errors: `value_too_large`. */
 export function checkValueSize({ value }: Content, { maxValueBytes }: Config['limits']): void {
@@ -46,7 +79,7 @@ export const headerValue = /^[\t\x20-\x7e\x80-\xff]+$/
  * Checks that a content type is a valid header value. Reads return it as a header, so an invalid one would make the
  * value unreadable.
  */
-export function checkContentType(contentType: string): void {
+function checkContentType(contentType: string): void {
   const isTooLong = contentType.length > contentTypeBytesMax
   if (!isTooLong && headerValue.test(contentType)) return
   const message = isTooLong

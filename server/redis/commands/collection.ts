@@ -5,8 +5,15 @@
 
 import { isUtf8 } from 'node:buffer'
 import { assert } from '../../../core/assert.ts'
-import { asBuffer, latin1Bytes } from '../../../core/bytes.ts'
-import { collectionMembersMax } from '../../../core/limits.ts'
+import { latin1Bytes } from '../../../core/bytes.ts'
+import {
+  type BytesJson,
+  type CollectionType,
+  collectionForms,
+  collectionTypeOf,
+  type ItemsJson,
+  parseCollection
+} from '../../../core/collection-json.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { compareText } from '../../../core/order.ts'
 import { SortedList } from './sorted-list.ts'
@@ -18,40 +25,29 @@ export interface Payloads {
   zset: number
 }
 
-export type CollectionType = keyof Payloads
 export type Entry<T extends CollectionType> = readonly [member: string, payload: Payloads[T]]
 
 interface Format<T extends CollectionType> {
-  readonly contentType: string
   toJson(entry: Entry<T>): unknown
-  /** Throws if the item is malformed. */
-  fromJson(item: unknown): Entry<T>
+  fromJson(item: ItemsJson[T]): Entry<T>
 }
 
 const formats: { readonly [T in CollectionType]: Format<T> } = {
   hash: {
-    contentType: 'application/vnd.anneal.hash+json',
     toJson: (entry) => entry.map(bytesToJson),
-    fromJson: (item) => pairFromJson(item, bytesFromJson)
+    fromJson: ([field, value]) => [bytesFromJson(field), bytesFromJson(value)]
   },
   set: {
-    contentType: 'application/vnd.anneal.set+json',
     toJson: ([member]) => bytesToJson(member),
     fromJson: (item) => [bytesFromJson(item), null]
   },
   zset: {
-    contentType: 'application/vnd.anneal.sorted-set+json',
     toJson: ([member, score]) => [
       bytesToJson(member),
       Number.isFinite(score) ? score : String(score)
     ],
-    fromJson: (item) => pairFromJson(item, scoreFromJson)
+    fromJson: ([member, score]) => [bytesFromJson(member), Number(score)]
   }
-}
-const types = ['hash', 'set', 'zset'] as const
-
-export function collectionTypeOf(contentType: string): CollectionType | undefined {
-  return types.find((type) => formats[type].contentType === contentType)
 }
 
 /** An entry with its JSON, so that a list of commands encodes each entry at most once. */
@@ -79,27 +75,25 @@ export class Collection<T extends CollectionType = CollectionType> {
     this.type = type
   }
 
-  /** Decodes a stored value. Returns null if it is not a valid collection, since an HTTP client can write anything under these content types. */
+  /** Decodes a stored value. Returns null if it is not a valid collection, which an import or an earlier release may have stored. */
   static decode(contentType: string, bytes: Uint8Array): Collection | null {
     const type = collectionTypeOf(contentType)
-    if (type === undefined) return null
-    try {
-      const items: unknown = JSON.parse(asBuffer(bytes).toString())
-      if (!Array.isArray(items) || items.length === 0 || items.length > collectionMembersMax)
-        return null
-      const collection = new Collection(type)
-      for (const item of items) {
-        const entry = formats[type].fromJson(item)
-        collection.#items.set(entry[0], collection.#itemOf(entry, collection.#items.get(entry[0])))
-      }
-      return collection
-    } catch {
-      return null
+    return type === undefined ? null : Collection.#decodeAs(type, bytes)
+  }
+
+  static #decodeAs<T extends CollectionType>(type: T, bytes: Uint8Array): Collection<T> | null {
+    const items = parseCollection(type, bytes)
+    if (items === null) return null
+    const collection = new Collection(type)
+    for (const item of items) {
+      const entry = formats[type].fromJson(item)
+      collection.#items.set(entry[0], collection.#itemOf(entry, collection.#items.get(entry[0])))
     }
+    return collection
   }
 
   get contentType(): string {
-    return formats[this.type].contentType
+    return collectionForms[this.type].contentType
   }
 
   get size(): number {
@@ -212,7 +206,7 @@ function compareItems(a: Item<CollectionType>, b: Item<CollectionType>): number 
 const printableAscii = /^[ -~]*$/
 
 /** Encodes a byte string as a JSON string if it is text, and otherwise in Base64. */
-function bytesToJson(text: string): string | { base64: string } {
+function bytesToJson(text: string): BytesJson {
   if (printableAscii.test(text)) return text
   const bytes = latin1Bytes(text)
   // JSON would spend six bytes on each zero byte.
@@ -221,20 +215,7 @@ function bytesToJson(text: string): string | { base64: string } {
     : { base64: bytes.toString('base64') }
 }
 
-function bytesFromJson(json: unknown): string {
-  if (typeof json === 'string')
-    return printableAscii.test(json) ? json : Buffer.from(json).toString('latin1')
-  if (json instanceof Object && 'base64' in json && typeof json.base64 === 'string')
-    return atob(json.base64)
-  throw new SyntaxError('not a text')
-}
-
-function scoreFromJson(json: unknown): number {
-  if (typeof json === 'number' || json === 'Infinity' || json === '-Infinity') return Number(json)
-  throw new SyntaxError('not a score')
-}
-
-function pairFromJson<P>(json: unknown, payloadFromJson: (json: unknown) => P): [string, P] {
-  if (!Array.isArray(json) || json.length !== 2) throw new SyntaxError('not a pair')
-  return [bytesFromJson(json[0]), payloadFromJson(json[1])]
+function bytesFromJson(json: BytesJson): string {
+  if (typeof json !== 'string') return atob(json.base64)
+  return printableAscii.test(json) ? json : Buffer.from(json).toString('latin1')
 }

@@ -1,11 +1,12 @@
 /** What hashes, sets and sorted sets have in common: scanning, and choosing members at random. */
 
 import { randomInt } from 'node:crypto'
+import type { CollectionType } from '../../../core/collection-json.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { ascending } from '../../../core/order.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
 import { double, pairs, type Reply } from '../reply.ts'
-import type { CollectionType, Entry } from './collection.ts'
+import type { Entry } from './collection.ts'
 import { formatDouble } from './format-double.ts'
 import { matchesGlob } from './glob.ts'
 import {

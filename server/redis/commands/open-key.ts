@@ -1,9 +1,10 @@
 import { latin1Bytes, latin1Of } from '../../../core/bytes.ts'
+import { type CollectionType, collectionTypeOf } from '../../../core/collection-json.ts'
 import { collectionMembersMax, mebi } from '../../../core/limits.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
 import type { Value } from '../../paxos/command.ts'
 import { ReplyError } from '../reply.ts'
-import { Collection, type CollectionType, collectionTypeOf, type Entry } from './collection.ts'
+import { Collection, type Entry } from './collection.ts'
 import { collectionCache } from './collection-cache.ts'
 
 /** The last time that has a year of four digits, as HTTP and exports need. */

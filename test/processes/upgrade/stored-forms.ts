@@ -19,7 +19,7 @@ const storing =
   /Byte(Writer|Reader)|\b(writer|reader)\s*\.|\.(write|read|set)(Big|U?Int|Uint|Double|Float)|Buffer\.of\(|\b(read|write)Meta\b|metaRowKey|Row(Name)? = '|RecordKind|toBinary|fromBinary|[a-z]Schema\b|JSON\.parse|\b(writeFile|rename|mkdir)(Sync)?\(|target\.write|type: 'put'/
 /** All declarations of these files count. */
 const wholeFiles =
-  /^(core\/(bytes|hash)|backup\/format\/.*|ring\/ring-position|server\/redis\/commands\/collection|storage\/rows\/(keys|object-key|stored-bucket|key-index)|storage\/leveldb\/database-directory|server\/process\/directory-(format|lock)|.*-(codec|kind))\.ts$/
+  /^(core\/(bytes|hash|collection-json)|backup\/format\/.*|ring\/ring-position|server\/redis\/commands\/collection|storage\/rows\/(keys|object-key|stored-bucket|key-index)|storage\/leveldb\/database-directory|server\/process\/directory-(format|lock)|.*-(codec|kind))\.ts$/
 /** These files only build messages and answers, or read files of other programs. */
 const neverStored =
   /^(server\/(admin|api|config|gateway|health|http|membership|peers|quorum|supervisor|tls)\/|server\/status\/(?!history)|server\/redis\/(?!commands)|repair\/anti-entropy\/|server\/watch\/(?!bookmarks)|server\/process\/(output|package-root)|ring\/claim\/|backup\/read\/|server\/paxos\/(command-router|reserved-read)|backup\/target\/s3)/

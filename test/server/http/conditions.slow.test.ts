@@ -32,14 +32,14 @@ async function batchStatuses(query: string, ...ops: object[]) {
   return jsonOf<{ results: { status: number }[] }>(answer).results.map(({ status }) => status)
 }
 
-test('only a consistent bucket takes If-None-Match, and lww takes no If-Match', async () => {
+test('only a consistent bucket takes If-None-Match, and lww and crdt take no If-Match', async () => {
   for (const type of types) {
     const claim = await write(type, 'claimed', { 'If-None-Match': '*' })
     if (type === 'consistent') assert.equal(claim.status, 204)
     else expectProblem(claim, 409, 'wrong_type')
     const etag = (await write(type, 'matched', {}, 'old')).headers['etag'] ?? ''
     const change = await write(type, 'matched', { 'If-Match': etag })
-    assert.equal(change.status < 300, type !== 'lww', type)
+    assert.equal(change.status < 300, type !== 'lww' && type !== 'crdt', type)
   }
   const ifMatch = { headers: { 'If-Match': '*' } }
   expectProblem(await send(url, 'DELETE', '/kv/lww/matched', ifMatch), 409, 'wrong_type')
@@ -115,15 +115,20 @@ test('a put is stored only if its body has every checksum that it names', async 
   }
   for (const headers of [{ 'Content-Digest': 'crc32c=:AAAAAA==:' }, { 'Content-MD5': '?' }])
     expectProblem(await write('lww', 'summed', headers), 400, 'bad_parameter')
-  const status = await new Promise((resolve) => {
-    const upload = request(`${url}/kv/lww/summed`, { method: 'PUT' }, (answer) =>
-      resolve(answer.resume().statusCode)
-    )
-    upload.write('new')
-    upload.addTrailers({ 'Content-MD5': digestOf('md5', 'other') })
-    upload.end()
-  })
-  assert.deepEqual([status, await stored('lww/summed')], [400, 'old'])
+  const statusWith = (trailers: Record<string, string>, headers = {}) =>
+    new Promise((resolve) => {
+      const upload = request(`${url}/kv/lww/summed`, { method: 'PUT', headers }, (answer) =>
+        resolve(answer.resume().statusCode)
+      )
+      upload.write('new')
+      upload.addTrailers(trailers)
+      upload.end()
+    })
+  const announced = { trailer: 'X-Note, Content-MD5' }
+  assert.equal(await statusWith({ 'Content-MD5': digestOf('md5', 'other') }), 400)
+  assert.equal(await statusWith({ 'X-Note': 'none' }, announced), 400)
+  assert.equal(await stored('lww/summed'), 'old')
+  assert.equal(await statusWith({ 'Content-MD5': digestOf('md5', 'new') }, announced), 204)
   for (const headers of checksumsOf('new'))
     assert.equal((await write('lww', 'summed', headers)).status, 204)
 })

@@ -138,10 +138,12 @@ test('concurrent updates through all nodes lose no change', async () => {
 
 test('a lock has one holder, and a former holder cannot affect the next', async () => {
   const take = (waitSeconds = 0) => client.lock('c', 'lock', { ttlSeconds: 1000, waitSeconds })
-  const [first, ...others] = (await Promise.all([take(), take(), take()])).filter(
-    (lock) => lock !== null
+  const outcomes = await Promise.allSettled([take(), take(), take()])
+  const [first] = outcomes.flatMap(({ value }) => value ?? [])
+  assert.deepEqual(
+    outcomes.flatMap(({ reason }) => reason?.code ?? []),
+    ['lock_held', 'lock_held']
   )
-  assert.ok(first && others.length === 0)
   const waiting = take(1000)
   assert.deepEqual([await first.renew(), await first.release()], [true, true])
   const second = await waiting

@@ -160,7 +160,7 @@ test('a malformed batch is refused whole, naming the field', async () => {
     ],
     [{ ops: [{ op: 'get', bucket: 'b' }] }, /ops\[0\]\.key is missing/],
     [{ ops: [{ ...get, key: 1 }] }, /ops\[0\]\.key is 1/],
-    [{ ops: [{ ...get, meta: 1 }] }, /ops\[0\]\.meta is not a field/],
+    [{ ops: [{ ...get, tags: 1 }] }, /ops\[0\]\.tags is not a field/],
     [{ ops: [{ ...get, ttl: -1 }] }, /ops\[0\]\.ttl is -1.*from 0/],
     [{ ops: [{ ...get, context: 1 }] }, /ops\[0\]\.context is 1: it must be a string or null/],
     [{ ops: [null] }, /ops\[0\] is null/],
