@@ -326,7 +326,7 @@ def delete_flag(name: str) -> None:
 
 def follow_flags() -> None:
     global flags
-    for state in stored_flags.mirror():
+    for state in stored_flags.mirror(on_invalid=lambda name, _: print(f"the flag {name} is not JSON")):
         flags = state
         loaded.set()
 

@@ -31,7 +31,7 @@ WRONG = {
         ("start end", [True, 1.5, b"k"]),
         ("ttl ttl_if_new by limit max_keys max_bytes r w", WHOLE),
         ("timeout server_timeout retry_for wait", SECONDS),
-        ("sloppy keep_ttl reverse values initial auto_renew ring_aware snapshot", FLAG),
+        ("sloppy keep_ttl keep_meta reverse values initial auto_renew ring_aware snapshot", FLAG),
         ("details only_seen", FLAG),
         ("merge updater parse resolve on_retry on_invalid on_progress", FUNCTION),
         ("function client replacing entries nodes ca_file cert_file key_file", [5, {"key": "k"}]),

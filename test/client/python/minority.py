@@ -57,7 +57,7 @@ for handle, value in [(lww, [1]), (crdt, {"n": [2]}), (siblings, [1, 2, 3])]:
 etag = client.put("plain", "p", "a", w=1).etag
 client.put("plain", "p", "b", if_match=etag, r=1, w=1)
 client.patch("crdt", "q", [ops.increment("n")], w=1)
-client.patch("crdt", "q", [ops.increment("n")], if_match="*", r=1, w=1)
+client.patch("crdt", "q", [ops.delete("n")], r=1, w=1)
 client.close()
 
 

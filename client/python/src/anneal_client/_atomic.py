@@ -10,7 +10,7 @@ from typing import Any, Generic, TypeAlias, TypeVar, overload
 from . import _typed, batch
 from ._arguments import checked
 from ._caller import Answer, Call, Caller
-from ._edit import expiry_of
+from ._edit import edit_of
 from ._effects import Sleep, Steps, T
 from ._errors import AnnealError, ConflictError, PreconditionFailedError, WrongTypeError, invalid
 from ._requests import JSON_HEADERS, Quorum, Ttl, json_body, seconds_of, segment, with_query
@@ -233,14 +233,15 @@ def _operation_of(bucket: Typed[Any], key: str, put: _Put | None, old: Value | N
     """Returns a write as JSON. A put keeps what it does not name of the value `old`."""
     if put is None:
         return {"op": "delete", "key": key}
-    expiry = expiry_of([old] if old else [], put.ttl, bucket.ttl)
+    olds = [old] if old else []
+    edit = edit_of(olds, ttl=put.ttl, ttl_if_new=bucket.ttl, content_type=put.content_type)
     return {
         "op": "put",
         "key": key,
-        "value": b64encode(put.data).decode(),
-        "contentType": put.content_type or (old.content_type if old else "application/json"),
-        "ttl": seconds_of(expiry["ttl"]),
-        **({"keepTtl": True} if "keep_ttl" in expiry else {}),
+        "value": b64encode(bucket.with_untouched(key, put.data, olds)).decode(),
+        "contentType": edit["content_type"] or "application/json",
+        "ttl": seconds_of(edit["ttl"]),
+        **({"keepTtl": True} if "keep_ttl" in edit else {}),
         # The cluster keeps the metadata by itself.
         **({} if put.meta is None else {"meta": dict(put.meta)}),
     }

@@ -11,20 +11,34 @@ def oldest_first(versions: Sequence[Version]) -> list[Version]:
     return sorted(versions, key=lambda one: one.last_modified.timestamp() if one.last_modified else 0)
 
 
-def kept_meta_of(versions: Sequence[Version]) -> Mapping[str, str]:
-    """Returns the metadata of all siblings. The latest one wins where they differ."""
-    return {name: text for version in oldest_first(versions) for name, text in version.meta.items()}
+def edit_of(
+    versions: Sequence[Version],
+    *,
+    ttl: Ttl | None,
+    ttl_if_new: Ttl | None,
+    content_type: str | None = None,
+    meta: Mapping[str, str] | None = None,
+) -> Mapping[str, Any]:
+    """Returns the arguments of a put that replaces these values.
+
+    The node keeps the expiry and the metadata. It must read the key for that, so the put asks for it only if
+    there is something to keep. The copies in the put apply only if the values expire or are deleted before it
+    arrives.
+    """
+    latest = oldest_first(versions)[-1] if versions else None
+    return {
+        "content_type": content_type or (latest and latest.content_type),
+        "meta": (latest and latest.meta) if meta is None else meta,
+        "keep_meta": meta is None and any(version.meta for version in versions),
+        **(_kept_expiry_of(versions, ttl_if_new) if ttl is None else {"ttl": ttl}),
+    }
 
 
-def expiry_of(versions: Sequence[Version], named: Ttl | None, if_new: Ttl | None) -> Mapping[str, Any]:
-    """Returns the arguments of a put that set or keep the expiry. Only the cluster knows the time left."""
-    if named is not None:
-        return {"ttl": named}
+def _kept_expiry_of(versions: Sequence[Version], if_new: Ttl | None) -> Mapping[str, Any]:
     if not versions:
         return {"ttl": if_new}
     if any(version.expires is None for version in versions):
         return {"ttl": 0}
-    # The time to live applies only if the values expire or are deleted before the write arrives.
     return {"keep_ttl": True, "ttl": max(1, *map(_lifetime_seconds_of, versions))}
 
 

@@ -4,28 +4,32 @@ import dataclasses
 import enum
 import json
 import math
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Concatenate, Generic, ParamSpec, TypeAlias, TypeVar
+from decimal import Decimal
+from typing import Any, Concatenate, Generic, ParamSpec, TypeAlias, TypeVar, cast
 
 from . import _buckets, _delete_prefix, _listing, _reads, _update, _watch, _writes, batch
 from ._buckets import BucketType
 from ._caller import Caller
 from ._delete_prefix import DeletedKeys, OnProgress
-from ._edit import oldest_first
+from ._edit import edit_of, oldest_first
 from ._effects import Emit, Sleep, Steps, Stream, T
 from ._errors import (
     AccessDeniedError,
     AnnealError,
     BatchError,
     InvalidRequestError,
+    PreconditionFailedError,
     TooManySiblingsError,
     UnavailableError,
     WrongTypeError,
     invalid,
 )
+from ._kept_fields import OldPart, exact_float, has_hidden_fields, with_untouched_parts
 from ._requests import Quorum, Ttl, change_by_json
 from ._results import Missing, Read, Siblings, Value, Version
 from ._retry import RETRY_SECONDS, Backoff, Retries
@@ -53,6 +57,8 @@ class Entry(Generic[V]):
     """The causal context of the values that were read. It is None in a consistent bucket."""
     etag: str
     """In a consistent bucket, it changes with each write. Pass it as `if_match`, or the entry to `check`."""
+    _versions = cast(Sequence[Version] | None, None)
+    """The stored values of an entry of a siblings bucket. It is no field, so `asdict` leaves it out."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -98,9 +104,44 @@ class Typed(Generic[V]):
             raise self._invalid(key, f"a read would not return {change} unchanged: {advice}")
         # Each update passes the value through `parse` again.
         once = self._dump(key, returned)
-        if once == data or once == self._dump(key, self.decode(key, once)):
+        if once == data or once == self._shown(key, once):
             return data
         raise self._invalid(key, "it would change at each update, because `parse` changes its own output")
+
+    def with_untouched(self, key: str, data: bytes, replaced: Sequence[Version]) -> bytes:
+        """Returns the JSON of an edit, with the parts of the replaced values that the handle did not show."""
+        olds = []
+        for version in oldest_first(replaced):
+            # A value that the handle cannot show is replaced whole.
+            with suppress(InvalidRequestError):
+                if (shown := self._shown(key, version.value)) != version.value:
+                    olds.append(OldPart(json.loads(version.value, parse_float=Decimal), json.loads(shown)))
+        if not olds:
+            return data
+        try:
+            whole = json.dumps(with_untouched_parts(json.loads(data), olds), default=exact_float).encode()
+            # A `parse` that renames a field or sorts a list may make another value of what is kept.
+            if whole == data or self._shown(key, whole) == self._shown(key, data):
+                return whole
+        except LookupError, InvalidRequestError:
+            pass
+        except ValueError as error:
+            raise self._invalid(key, error) from error
+        if not any(map(has_hidden_fields, olds)):
+            return data
+        problem = "it has fields that `parse` strips, and this edit cannot tell where they belong"
+        raise self._invalid(key, f"{problem}: let `parse` keep them, or replace the whole value on purpose")
+
+    def returned(self, key: str, function: str, value: T) -> T:
+        """Refuses the None of a function that has changed its argument, and returns nothing."""
+        if value is None:
+            advice = "return the new value, or DELETE_KEY or UNCHANGED. Only a put stores null"
+            raise self._invalid(key, f"`{function}` has returned None: {advice}")
+        return value
+
+    def _shown(self, key: str, data: bytes) -> bytes:
+        """Returns the JSON of the value that a read would give to the application."""
+        return self._dump(key, self.decode(key, data))
 
     def _dump(self, key: str, value: V) -> bytes:
         try:
@@ -117,7 +158,8 @@ class Typed(Generic[V]):
             return values[0]
         if self.resolve is None:
             raise self.retyped(key)
-        return self.resolve(values)
+        value = self.resolve(values)
+        return value if any(one is None for one in values) else self.returned(key, "resolve", value)
 
     def retyped(self, key: str) -> WrongTypeError:
         detail = f"key {key!r} has siblings, so bucket {self.name!r} is no longer of the type {self.type}"
@@ -127,7 +169,10 @@ class Typed(Generic[V]):
         versions = read.siblings if isinstance(read, Siblings) else (read,)
         value = self.merged(read.key, self.values_of(read.key, versions))
         first = versions[0]
-        return Entry(key=read.key, value=value, expires=first.expires, context=read.context, etag=first.etag)
+        entry = Entry(key=read.key, value=value, expires=first.expires, context=read.context, etag=first.etag)
+        if self.type == "siblings":
+            object.__setattr__(entry, "_versions", versions)
+        return entry
 
     def valid_entry_of(self, read: Value | Siblings, on_invalid: OnInvalid | None) -> Entry[V] | None:
         """Like `entry_of`. With `on_invalid`, it reports an invalid value there, and returns None."""
@@ -438,7 +483,7 @@ def mirror(
 ) -> Stream[dict[str, V]]:
     """Yields all values by their keys once it has loaded them, and again after each change.
 
-    It leaves out a value that is not JSON or fails `parse`, and passes its key and the error to `on_invalid`.
+    It treats an invalid value as `entries` does.
     """
     retries = Retries(math.inf)
     while not bucket.caller.is_closed:
@@ -456,7 +501,9 @@ def mirror(
             try:
                 values[key] = bucket.entry_of(read).value
             except InvalidRequestError as error:
-                if on_invalid is not None and previous.get(key) != read:
+                if on_invalid is None:
+                    raise
+                if previous.get(key) != read:
                     on_invalid(key, error)
         previous = state
         return values
@@ -497,9 +544,20 @@ def put_if(
 ) -> Steps[str]:
     """Stores a value, and returns its ETag.
 
-    With `if_match`, it raises PreconditionFailedError unless the key has that ETag.
+    With `if_match` it is an edit: it reads the key, which keeps what the arguments do not name. It raises
+    PreconditionFailedError unless the key has that ETag.
     """
-    return _store(bucket, key, value, ttl, if_match=if_match)
+    if if_match is None:
+        return (yield from _store(bucket, key, value, ttl))
+
+    def if_listed(held: list[Version]) -> V:
+        if held and (if_match == "*" or held[0].etag in re.findall(r'[^\s",]+', if_match)):
+            return value
+        state = f"the ETag {held[0].etag!r}" if held else "no value"
+        detail = f"the `if_match` condition has failed: the key has {state}"
+        raise PreconditionFailedError("precondition_failed", detail, 412, "", {"key": key})
+
+    return (yield from _change(bucket, key, if_listed, ttl))[1]
 
 
 def put_merging(
@@ -514,27 +572,48 @@ def put_merging(
 ) -> Steps[str]:
     """Stores a value in place of the entry `replacing`, which an earlier read has returned.
 
-    Without that entry, the write has seen no value, so the resolver merges it with the present ones.
+    The key keeps what the arguments do not name. Without that entry, the write has seen no value, so the
+    resolver merges it with the present ones, and the handle's time to live starts again.
     It returns the ETag of the stored value.
     """
+    # The resolver might hide a value that the handle cannot return.
+    data = bucket.encode(key, value)
     if replacing is not None:
         # If many puts have replaced the same entry, this one merges what they have left.
         with suppress(TooManySiblingsError):
-            context = _context_of(replacing, key)
-            return (yield from _store(bucket, key, value, ttl, context=context, w=w, sloppy=sloppy))
-    # The resolver might hide a value that the handle cannot return.
-    bucket.encode(key, value)
+            return (yield from _replace(bucket, key, data, replacing, ttl, w=w, sloppy=sloppy))
     # The read needs no more replicas than the write. A value that it misses stays as a sibling.
     _, etag = yield from _change(
         bucket,
         key,
-        lambda held: bucket.merged(key, [*held, value]),
-        bucket.ttl_or(ttl),
+        lambda held: bucket.merged(key, [*bucket.values_of(key, held), value]),
+        bucket.ttl_or(ttl) if replacing is None else ttl,
         r=w,
         w=w,
         sloppy=sloppy,
     )
     return etag
+
+
+def _replace(
+    bucket: Typed[V],
+    key: str,
+    data: bytes,
+    entry: Entry[V],
+    ttl: Ttl | None,
+    *,
+    w: Quorum | None,
+    sloppy: bool | None,
+) -> Steps[str]:
+    context = _context_of(entry, key)
+    if (seen := entry._versions) is None:
+        read = yield from _reads.get(bucket.caller, bucket.name, key, context=context, r=w, sloppy=sloppy)
+        seen = _update.versions_of(read)
+    edit = edit_of(seen, ttl=ttl, ttl_if_new=bucket.ttl, content_type=None if seen else _JSON)
+    options = {"context": context, "w": w, "sloppy": sloppy, "bucket_type": bucket.type, **edit}
+    return (
+        yield from write(bucket, _writes.put, key, bucket.with_untouched(key, data, seen), **options)
+    ).etag
 
 
 def _store(bucket: Typed[V], key: str, value: V, ttl: Ttl | None, **options: Any) -> Steps[str]:
@@ -570,12 +649,13 @@ def update(
 
     `updater` runs again if another client was first. If it raises, nothing is written. The key keeps its
     expiry, its content type and its metadata unless others are given. If `updater` returns `DELETE_KEY` or
-    `UNCHANGED`, the update returns what the key then has. After `retry_for` seconds, it raises ConflictError.
-    It retries transient errors for ten seconds.
+    `UNCHANGED`, the update returns what the key then has. It must not return None. After `retry_for` seconds,
+    the update raises ConflictError. It retries transient errors for ten seconds.
     """
 
-    def compute(held: list[V]) -> V | NoValue:
-        return updater(bucket.merged(key, held) if held else None)
+    def compute(held: list[Version]) -> V | NoValue:
+        current = bucket.merged(key, bucket.values_of(key, held)) if held else None
+        return bucket.returned(key, "updater", updater(current))
 
     options: dict[str, Any] = {"meta": meta, "retry_for": retry_for, "r": r, "w": w, "sloppy": sloppy}
     value, _ = yield from _change(bucket, key, compute, ttl, content_type, **options)
@@ -585,7 +665,7 @@ def update(
 def _change(
     bucket: Typed[V],
     key: str,
-    compute: Callable[[list[V]], V | NoValue],
+    compute: Callable[[list[Version]], V | NoValue],
     ttl: Ttl | None,
     content_type: str | None = None,
     **options: Any,
@@ -594,12 +674,13 @@ def _change(
     kept: list[Version] = []
 
     def merge(versions: list[Version]) -> _update.Content | NoValue:
-        value = compute(bucket.values_of(key, versions))
+        value = compute(versions)
         kept[:] = versions if value is NoValue.UNCHANGED else []
         if isinstance(value, NoValue):
             return value
         named_type = content_type or (None if versions else _JSON)
-        return _update.Content(bucket.encode(key, value), content_type=named_type)
+        data = bucket.with_untouched(key, bucket.encode(key, value), versions)
+        return _update.Content(data, content_type=named_type)
 
     updated = yield from write(
         bucket,
@@ -635,5 +716,11 @@ def patch(
     w: Quorum | None = None,
     sloppy: bool | None = None,
 ) -> Steps[None]:
-    """Applies operations from the module `ops` to a document, all or none."""
-    yield from write(bucket, _writes.patch, key, list(ops), ttl=bucket.ttl_or(ttl), w=w, sloppy=sloppy)
+    """Applies operations from the module `ops` to a document, all or none.
+
+    The handle's time to live applies only to a new document.
+    """
+    is_default = ttl is None and bucket.ttl is not None
+    yield from write(
+        bucket, _writes.patch, key, list(ops), ttl=bucket.ttl_or(ttl), keep_ttl=is_default, w=w, sloppy=sloppy
+    )

@@ -7,9 +7,9 @@ from typing import Any, Final, TypeAlias
 
 from ._buckets import BucketType
 from ._caller import Caller
-from ._edit import expiry_of, kept_meta_of
+from ._edit import edit_of
 from ._effects import Sleep, Steps, TakeTurn
-from ._errors import AnnealError, PreconditionFailedError
+from ._errors import AnnealError, PreconditionFailedError, WrongTypeError
 from ._reads import get
 from ._requests import Data, Quorum, Ttl, bytes_of, key_path
 from ._results import Missing, Read, Siblings, Version, Written
@@ -70,6 +70,7 @@ def update(
     If it returns `DELETE_KEY` or `UNCHANGED`, the update returns None.
 
     In a consistent bucket this is a compare-and-set, which starts again if another client was first.
+    An lww or crdt bucket refuses the write with WrongTypeError.
     After `retry_for` seconds, it raises ConflictError. It retries transient errors for ten seconds, and an
     unknown outcome not at all.
     Updates of one key by one client run one after the other, so `merge` must not update its own key.
@@ -79,18 +80,15 @@ def update(
     """
     yield TakeTurn(key_path(bucket, key))
     retries = UpdateRetries(retry_for)
-    limits: dict[str, Any] = {"sloppy": sloppy, "server_timeout": server_timeout}
+    limits: dict[str, Any] = {"r": r, "sloppy": sloppy, "server_timeout": server_timeout}
     while True:
         try:
-            read = yield from get(caller, bucket, key, r=r, **limits)
+            read = yield from get(caller, bucket, key, **limits)
         except AnnealError as error:
             yield Sleep(retries.pause_after(error, may_retry=error.is_transient))
             continue
-        versions = _versions_of(read)
-        expiry = expiry_of(versions, ttl, ttl_if_new)
-        kept_type = versions[0].content_type if versions else None
-        kept_meta = kept_meta_of(versions) if meta is None else meta
-        merged = merge(versions)
+        versions = versions_of(read)
+        merged = merge(list(versions))
         if merged is UNCHANGED or (merged is DELETE_KEY and not versions):
             return None
         # The write is retried only while nothing can have been stored. After an unknown outcome, a second
@@ -106,17 +104,15 @@ def update(
                     return None
                 content = merged if isinstance(merged, Content) else Content(merged)
                 value = bytes_of(content.value)
-                written = yield from put(
-                    caller,
-                    bucket,
-                    key,
-                    value,
-                    w=w,
-                    bucket_type=bucket_type,
-                    content_type=content.content_type or content_type or kept_type,
-                    meta=kept_meta if content.meta is None else content.meta,
-                    **{**_basis_of(read), **expiry, **limits},
+                edit = edit_of(
+                    versions,
+                    ttl=ttl,
+                    ttl_if_new=ttl_if_new,
+                    content_type=content.content_type or content_type,
+                    meta=meta if content.meta is None else content.meta,
                 )
+                options = {"w": w, **_basis_of(read), **edit, **limits}
+                written = yield from _put_unless_lossy(caller, bucket, key, value, bucket_type, options)
                 return Updated(**vars(written), value=value)
             except AnnealError as error:
                 has_lost = error.code in ("precondition_failed", "conflict") and not error.may_be_applied
@@ -127,7 +123,30 @@ def update(
                 )
 
 
-def _versions_of(read: Read) -> list[Version]:
+def _put_unless_lossy(
+    caller: Caller, bucket: str, key: str, value: bytes, meant: BucketType | None, options: Mapping[str, Any]
+) -> Steps[Written]:
+    """Puts a value that is based on a read, unless the bucket would let it replace a later write."""
+
+    def refusal(present: object) -> WrongTypeError:
+        detail = (
+            f"bucket {bucket!r} has the type {present}, where this write could undo a change that its read "
+            "has not seen, so nothing was written: use a consistent bucket, a patch in a crdt bucket, or a "
+            "plain put of the whole value"
+        )
+        return WrongTypeError("wrong_type", detail)
+
+    if meant == "lww":
+        raise refusal(meant)
+    if meant is not None or "context" not in options:
+        return (yield from put(caller, bucket, key, value, bucket_type=meant, **options))
+    try:
+        return (yield from put(caller, bucket, key, value, bucket_type="siblings", **options))
+    except WrongTypeError as error:
+        raise refusal(error.problem.get("bucketType")) from error
+
+
+def versions_of(read: Read) -> list[Version]:
     if isinstance(read, Missing):
         return []
     return list(read.siblings) if isinstance(read, Siblings) else [read]

@@ -34,6 +34,7 @@ def put(
     keep_ttl: bool = False,
     content_type: str | None = None,
     meta: Mapping[str, str] | None = None,
+    keep_meta: bool = False,
     if_match: str | None = None,
     if_none_match: str | None = None,
     bucket_type: BucketType | None = None,
@@ -48,7 +49,8 @@ def put(
     context it becomes a sibling of the present value. Conditions exclude other writers only in a
     consistent bucket, and any other refuses `if_none_match` with WrongTypeError.
     Without `ttl`, the value gets the default of its bucket. With `keep_ttl`, a key that has a value keeps its
-    expiry instead. With `bucket_type`, a bucket of another type refuses the write with WrongTypeError.
+    expiry instead, and with `keep_meta` its metadata, for which a consistent key needs its ETag in
+    `if_match`. With `bucket_type`, a bucket of another type refuses the write with WrongTypeError.
     """
     described = {f"x-meta-{name}": text for name, text in (meta or {}).items()}
     if len({name.lower() for name in described}) < len(described) or any(
@@ -57,7 +59,8 @@ def put(
         raise invalid("a header would change `meta`: give each name once, and no white space around its text")
     described["content-type"] = content_type or "application/octet-stream"
     headers = conditions(context, if_match, if_none_match) | headers_of(described)
-    query: dict[str, Any] = {"w": w, "sloppy": sloppy, "ttl": seconds_of(ttl), "keepTtl": keep_ttl or None}
+    query: dict[str, Any] = {"w": w, "sloppy": sloppy, "ttl": seconds_of(ttl)}
+    query |= {"keepTtl": keep_ttl or None, "keepMeta": keep_meta or None}
     call = key_call(
         "PUT", bucket, key, headers, server_timeout, bytes_of(value), r=r, bucketType=bucket_type, **query
     )
@@ -78,7 +81,10 @@ def delete(
     sloppy: bool | None = None,
     server_timeout: float | None = None,
 ) -> Steps[Written]:
-    """Deletes the versions that `context` covers, or else all that a read finds. The key may be missing."""
+    """Deletes the versions that `context` covers, or else all that a read finds. The key may be missing.
+
+    An lww bucket raises PreconditionFailedError if the key was written after the read of `context`.
+    """
     headers = conditions(context, if_match, if_none_match)
     call = key_call(
         "DELETE", bucket, key, headers, server_timeout, r=r, w=w, sloppy=sloppy, bucketType=bucket_type
@@ -94,6 +100,7 @@ def patch(
     *,
     context: str | None = None,
     ttl: Ttl | None = None,
+    keep_ttl: bool = False,
     if_match: str | None = None,
     if_none_match: str | None = None,
     r: Quorum | None = None,
@@ -104,7 +111,8 @@ def patch(
     """Applies operations from the module `ops` to a document in a crdt bucket, all or none.
 
     With `context`, the patch removes only what that read has seen. Without `ttl`, the document keeps its
-    expiry. After OutcomeUnknownError, a second call may count an increment twice.
+    expiry. With `keep_ttl`, only a new document gets `ttl`. After OutcomeUnknownError, a second call may
+    count an increment twice.
     """
     headers = conditions(context, if_match, if_none_match) | JSON_HEADERS
     answer = yield from caller.call(
@@ -119,6 +127,7 @@ def patch(
             w=w,
             sloppy=sloppy,
             ttl=seconds_of(ttl),
+            keepTtl=keep_ttl or None,
         )
     )
     return Patched(

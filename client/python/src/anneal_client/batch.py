@@ -48,7 +48,10 @@ def put(
     *,
     context: str | None = None,
     ttl: Ttl | None = None,
+    keep_ttl: bool = False,
     content_type: str | None = None,
+    meta: Mapping[str, str] | None = None,
+    keep_meta: bool = False,
     if_match: str | None = None,
     if_none_match: str | None = None,
 ) -> Operation[Written]:
@@ -58,8 +61,11 @@ def put(
         key,
         value=b64encode(bytes_of(value)).decode(),
         contentType=content_type,
+        meta=None if meta is None else dict(meta),
+        keepMeta=keep_meta or None,
         context=context,
         ttl=seconds_of(ttl),
+        keepTtl=keep_ttl or None,
         ifMatch=if_match,
         ifNoneMatch=if_none_match,
     )
@@ -76,9 +82,9 @@ def delete(
     if_none_match: str | None = None,
     only_seen: bool = False,
 ) -> Operation[Written]:
-    """With `only_seen` and a `context`, an lww or crdt bucket refuses the delete if the key has changed.
+    """With `only_seen` and a `context`, a crdt bucket refuses the delete if the key has changed.
 
-    The result is then a PreconditionFailedError.
+    An lww bucket does so with every `context`. The result is then a PreconditionFailedError.
     """
     fields = _fields(
         "delete",
@@ -100,6 +106,7 @@ def patch(
     *,
     context: str | None = None,
     ttl: Ttl | None = None,
+    keep_ttl: bool = False,
     if_match: str | None = None,
     if_none_match: str | None = None,
 ) -> Operation[Patched]:
@@ -114,6 +121,7 @@ def patch(
         ops=list(ops),
         context=context,
         ttl=seconds_of(ttl),
+        keepTtl=keep_ttl or None,
         ifMatch=if_match,
         ifNoneMatch=if_none_match,
     )
