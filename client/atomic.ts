@@ -18,6 +18,7 @@ import {
 import type { BatchResultJson } from './results.ts'
 import { outageMsMax, repeatUntil, retryForMsDefault } from './retry.ts'
 import type { CallOptions, Sibling } from './types.ts'
+import type { ValueCodec } from './value-codec.ts'
 import { bytesOf, siblingOf, toBase64 } from './values.ts'
 
 /** The state that a key must have. An entry from `get` is a check. With `etag: null`, the key must have no value. */
@@ -44,8 +45,7 @@ export interface TransactionEntry<T> {
 export interface AtomicBucket<T> {
   readonly name: string
   readonly ttlSeconds: number | undefined
-  encode(key: string, value: T): Promise<string>
-  decode(key: string, text: string): Promise<T>
+  readonly codec: ValueCodec<T>
   read(key: string, signal: AbortSignal | undefined): Promise<Sibling | null>
   write(request: Call): Promise<unknown>
   /** Sends a call that writes nothing, and returns a field of its answer. Returns null if the bucket has no type and no keys yet. */
@@ -205,10 +205,10 @@ export class Transaction<T> {
     this.#refuseIfEnded()
     const json = this.#writes.has(key)
       ? await this.#writes.get(key)?.json
-      : (await this.#read(key))?.text()
+      : (await this.#read(key))?.value
     return json === undefined
       ? null
-      : { key, value: (await this.#bucket.decode(key, json)) as Value }
+      : { key, value: (await this.#bucket.codec.decode(key, json)) as Value }
   }
 
   /** Reads several keys side by side. The results are in the order of the keys. */
@@ -289,7 +289,7 @@ function checkOnlyKey(method: string, key: string, others: readonly unknown[]): 
 function putOf<T>(bucket: AtomicBucket<T>, key: string, value: T, options: EditOptions) {
   checkKeys([key])
   checkOptions(options, 'ttlSeconds', 'contentType', 'meta')
-  const json = bucket.encode(key, value)
+  const json = bucket.codec.encode(key, value)
   // The commit reports an invalid value.
   json.catch(() => {})
   return { ...options, json }
@@ -372,10 +372,10 @@ async function attempt<T>(
     )
   const ops = [...writes].map(async ([key, put]) => {
     if (put === null) return { op: 'delete', key }
-    const value = toBase64(bytesOf(await put.json))
-    const old = found.get(key)
+    const olds = [found.get(key) ?? []].flat()
+    const value = toBase64(bytesOf(await bucket.codec.withUntouched(key, await put.json, olds)))
     const ifNew = { contentType: 'application/json', ttlSeconds: bucket.ttlSeconds }
-    const { contentType, ttlSeconds: ttl, keepTtl } = editOf(old ? [old] : [], put, ifNew)
+    const { contentType, ttlSeconds: ttl, keepTtl } = editOf(olds, put, ifNew)
     // The cluster keeps the metadata by itself.
     const meta = put.meta instanceof Map ? Object.fromEntries(put.meta) : put.meta
     return { op: 'put', key, value, contentType, ttl, keepTtl, meta }
@@ -394,16 +394,7 @@ async function attempt<T>(
   try {
     const isUntyped = (await retrying(deadlineMs, send)) === null
     const key = isUntyped ? checks.find(({ etag }) => etag !== null)?.key : undefined
-    if (key !== undefined) {
-      const problem = {
-        code: 'precondition_failed',
-        title: 'The bucket is empty',
-        detail: '',
-        status: 412,
-        key
-      } as const
-      return new AnnealClientError('', problem, true)
-    }
+    if (key !== undefined) return AnnealClientError.unmet(key, 'the bucket is empty')
     if (writes.size > 0) bucket.backoff.noteCommit()
     return null
   } catch (thrown) {

@@ -12,7 +12,7 @@ import { AnnealClientError, hasCode } from './client-error.ts'
 import { callOptions, rangeOptions } from './data-calls.ts'
 import type { DataClient } from './data-client.ts'
 import type { DeletedKeys, DeletePrefixOptions } from './delete-prefix.ts'
-import type { EditOptions } from './edit.ts'
+import { type EditOptions, editOf, oldestFirst } from './edit.ts'
 import type { HttpCaller } from './http-caller.ts'
 import { jsonAdvice, lossIn, type NameIfJson } from './json.ts'
 import { type Lock, type LockOptions, lockOptions } from './lock.ts'
@@ -35,8 +35,10 @@ import {
   type NoValue,
   type UpdateOptions,
   type UpdateResult,
-  unchanged
+  unchanged,
+  valuesOf
 } from './update.ts'
+import { type StandardSchema, ValueCodec } from './value-codec.ts'
 import {
   type MirrorOptions,
   mirror,
@@ -45,21 +47,10 @@ import {
   type WatchOptions
 } from './watch.ts'
 
-/** The part of [Standard Schema](https://standardschema.dev) that a handle uses. Zod, Valibot and ArkType implement it. */
-export interface StandardSchema<T> {
-  readonly '~standard': {
-    readonly validate: (value: unknown) => Validation<T> | Promise<Validation<T>>
-  }
-}
-
-type Validation<T> =
-  | { readonly value: T; readonly issues?: undefined }
-  | { readonly issues: readonly { readonly message: string }[] }
-
 export interface BucketOptions<T> {
   /**
    * Checks each value that is read or written, except for what `increment` and `patch` write. A value that fails it is an error with the
-   * code `invalid_value`. An update writes the schema's output back, so a schema that strips unknown fields removes them.
+   * code `invalid_value`. An edit keeps the stored fields that the schema strips. The schema gets an integer beyond 2⁵³ as a bigint.
    */
   readonly schema?: StandardSchema<T> | undefined
   /** Seconds until a new value expires, unless its write names another time. Default: the bucket's `ttl`. */
@@ -106,7 +97,7 @@ export type Change<T> =
   | { readonly type: 'synced'; readonly cursor: string }
 
 interface OnInvalid {
-  /** Is called for each key that is skipped because its value is invalid. If it throws, the iteration ends with that error. */
+  /** Skips the keys whose values are invalid, and is called for each. Without it, or if it throws, the iteration ends with the error. */
   readonly onInvalid?: ((key: string, error: AnnealClientError) => void) | undefined
 }
 
@@ -163,7 +154,7 @@ interface KeyCalls extends DataClient {
     merge: Merge<Merged | NoValue>,
     options: UpdateOptions
   ): Promise<UpdateResult | null>
-  lock(bucket: string, key: string, options: LockOptions): Promise<Lock | null>
+  lock(bucket: string, key: string, options: LockOptions): Promise<Lock>
 }
 
 /** What a client gives to each of its handles. */
@@ -183,6 +174,8 @@ export interface HandleParts {
 }
 
 const contentType = 'application/json'
+/** The values that an entry of a `siblings` bucket was made of. A put that replaces a copy of an entry reads them again. */
+const siblingsByEntry = new WeakMap<object, readonly Sibling[]>()
 const entriesPerPage = 100
 const getOptions = [...callOptions, 'r']
 const deleteOptions = [...callOptions, 'r', 'w']
@@ -195,14 +188,14 @@ abstract class Bucket<T, E extends Entry<T>> {
   protected readonly client: KeyCalls
   protected readonly ttlSeconds: number | undefined
   protected readonly parts: HandleParts
-  readonly #schema: StandardSchema<T> | undefined
+  protected readonly codec: ValueCodec<T>
 
   constructor(parts: HandleParts, { schema, ttlSeconds }: BucketOptions<T>) {
     this.name = parts.name
     this.client = parts.client
     this.ttlSeconds = ttlSeconds
     this.parts = parts
-    this.#schema = schema
+    this.codec = new ValueCodec(parts.name, schema)
   }
 
   /**
@@ -248,7 +241,7 @@ abstract class Bucket<T, E extends Entry<T>> {
   async *list(options: ListEntriesOptions = {}): AsyncGenerator<E, void> {
     checkOptions(options, 'onInvalid', ...rangeOptions, ...callOptions)
     await this.parts.checkType(this.type, true).catch(onlyTransient)
-    let { onInvalid = rethrow, ...range } = options
+    let { onInvalid, ...range } = options
     for (;;) {
       let skipped = 0
       let last = ''
@@ -271,7 +264,7 @@ abstract class Bucket<T, E extends Entry<T>> {
   /** Returns up to `limit` entries, by default 100. Only the last page has fewer. Errors: those of `list`. */
   async page(options: PageOptions = {}): Promise<EntryPage<E>> {
     checkArgument('the options', options, kinds.object)
-    const { cursor: given, onInvalid = rethrow, limit = entriesPerPage, ...range } = options
+    const { cursor: given, onInvalid, limit = entriesPerPage, ...range } = options
     checkOptions(
       { ...options, cursor: given ?? undefined },
       'cursor',
@@ -300,7 +293,7 @@ abstract class Bucket<T, E extends Entry<T>> {
     return this.client.deletePrefix(this.name, prefix, options)
   }
 
-  /** Yields the present keys, then `synced`, and then each change. It skips invalid values. `AnnealClient.watch` has the rules. */
+  /** Yields the present keys, then `synced`, and then each change. `AnnealClient.watch` has the rules. Errors: also those of `list`. */
   async *watch(
     options: Omit<WatchOptions, 'values'> & OnInvalid = {}
   ): AsyncGenerator<Change<T>, void> {
@@ -316,7 +309,7 @@ abstract class Bucket<T, E extends Entry<T>> {
     }
   }
 
-  /** Yields a map of all values, and a new one after each change. It leaves out invalid values. `AnnealClient.mirror` has the rules. */
+  /** Yields a map of all values, and a new one after each change. `AnnealClient.mirror` has the rules. Errors: also those of `list`. */
   async *mirror(options: MirrorOptions & OnInvalid = {}): AsyncGenerator<Map<string, T>, void> {
     checkOptions(options, ...mirrorOptions, 'onInvalid')
     const { onInvalid, ...rest } = options
@@ -372,61 +365,18 @@ abstract class Bucket<T, E extends Entry<T>> {
 
   /** Returns the one value of a key. Errors: `wrong_type` for siblings, which show that the bucket was dropped. */
   protected oneValueOf(key: string, [only, ...others]: readonly Sibling[]): Promise<T> {
-    if (only !== undefined && others.length === 0) return this.decode(key, only.text())
+    if (only !== undefined && others.length === 0) return this.codec.decode(key, only.value)
     throw this.retyped(key)
   }
 
   protected retyped(key: string): AnnealClientError {
-    return wrongType(
+    return AnnealClientError.wrongType(
       `key ${JSON.stringify(key)} has siblings, so bucket ${JSON.stringify(this.name)} is no longer of the type ${this.type}`
     )
   }
 
   protected async plainEntryOf({ key, siblings }: Found): Promise<Entry<T>> {
     return { key, value: await this.oneValueOf(key, siblings), expires: siblings[0].expires }
-  }
-
-  /** Errors: `invalid_value`. */
-  protected async decode(key: string, text: string): Promise<T> {
-    let parsed: unknown
-    try {
-      parsed = JSON.parse(text)
-    } catch {
-      throw this.invalid(key, 'is not JSON')
-    }
-    if (this.#schema === undefined) return parsed as T
-    const result = await this.#schema['~standard'].validate(parsed)
-    if (result.issues === undefined) return result.value
-    throw this.invalid(
-      key,
-      `fails the schema: ${result.issues.map(({ message }) => message).join('; ')}`
-    )
-  }
-
-  /** Checks the JSON and not the given value, because that is what a reader will get. Errors: `invalid_value`. */
-  protected async encode(key: string, value: T): Promise<string> {
-    const loss = lossIn(value, 'value')
-    if (loss !== null && !(await this.#isRestored(key, value)))
-      throw this.invalid(key, `cannot be written, because ${loss}: ${jsonAdvice}`)
-    const text = JSON.stringify(value)
-    if (this.#schema === undefined) return text
-    // Each update passes the value through the schema again.
-    const once = JSON.stringify(await this.decode(key, text))
-    if (once === text || once === JSON.stringify(await this.decode(key, once))) return text
-    throw this.invalid(
-      key,
-      'would change at each update: the schema must leave its own output as it is'
-    )
-  }
-
-  /** Whether the schema makes the value from its JSON again, as one that turns a string into a Date does. */
-  async #isRestored(key: string, value: T): Promise<boolean> {
-    try {
-      return lossIn(value, 'value', await this.decode(key, JSON.stringify(value))) === null
-    } catch {
-      // The value has a bigint or a cycle, or its JSON fails the schema.
-      return false
-    }
   }
 
   /**
@@ -444,8 +394,8 @@ abstract class Bucket<T, E extends Entry<T>> {
       kept = result === unchanged ? values : []
       if (result === unchanged || result === deleteKey) return result as NoValue
       return {
-        value: await this.encode(key, result),
-        contentType: options.contentType ?? values[0]?.contentType ?? contentType
+        value: await this.codec.withUntouched(key, await this.codec.encode(key, result), values),
+        contentType: options.contentType ?? (values.length === 0 ? contentType : undefined)
       }
     }
     const all = { ...options, ttlSecondsIfNew: this.ttlSeconds, bucketType: this.type }
@@ -453,7 +403,7 @@ abstract class Bucket<T, E extends Entry<T>> {
     if (written === null)
       return { value: kept.length === 0 ? undefined : await this.oneValueOf(key, kept), etag: '' }
     return {
-      value: await this.decode(key, new TextDecoder().decode(written.value)),
+      value: await this.codec.decode(key, written.value),
       etag: written.etag
     }
   }
@@ -478,7 +428,7 @@ abstract class Bucket<T, E extends Entry<T>> {
     options: WriteOptions & DeleteOptions
   ): Promise<string> {
     checkKeys([key])
-    const text = await this.encode(key, value)
+    const text = await this.codec.encode(key, value)
     const all = { ...this.withTtl(options), contentType, bucketType: this.type }
     return (await this.write(() => this.client.put(this.name, key, text, all))).etag
   }
@@ -493,11 +443,6 @@ abstract class Bucket<T, E extends Entry<T>> {
   protected withTtl<Options extends WriteOptions>(options: Options): Options {
     return { ...options, ttlSeconds: options.ttlSeconds ?? this.ttlSeconds }
   }
-
-  protected invalid(key: string, problem: string): AnnealClientError {
-    const detail = `the value of key ${JSON.stringify(key)} in bucket ${JSON.stringify(this.name)} ${problem}`
-    return AnnealClientError.misused(detail, { code: 'invalid_value', title: 'Invalid value' })
-  }
 }
 
 /** A bucket in which the writes of a key happen one after the other. */
@@ -510,8 +455,7 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
     this.#atomicBucket = {
       name: this.name,
       ttlSeconds: this.ttlSeconds,
-      encode: (key, value) => this.encode(key, value),
-      decode: (key, text) => this.decode(key, text),
+      codec: this.codec,
       // The commit checks the type of the bucket.
       read: async (key, signal) => {
         const read = await this.client.get(this.name, key, { signal })
@@ -566,10 +510,19 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
     return Transaction.run(this.#atomicBucket, action, options)
   }
 
-  /** Stores a value, and resolves with its ETag. */
+  /** Stores a value, and resolves with its ETag. With `ifMatch` it is an edit: it reads the key, which keeps what the options do not name. */
   async put(key: string, value: T, options: WriteOptions & IfMatch = {}): Promise<string> {
     checkOptions(options, ...writeOptions, 'ifMatch')
-    return this.store(key, value, options)
+    const { ifMatch, ...rest } = options
+    if (ifMatch === undefined) return this.store(key, value, rest)
+    checkKeys([key])
+    const listed: readonly string[] = ifMatch.match(/[^\s",]+/g) ?? []
+    const ifListed = async ([held]: readonly Sibling[]) => {
+      if (held !== undefined && (ifMatch === '*' || listed.includes(held.etag))) return value
+      const state = held === undefined ? 'no value' : `the ETag "${held.etag}"`
+      throw AnnealClientError.unmet(key, `the ifMatch condition has failed: the key has ${state}`)
+    }
+    return (await this.change(key, ifListed, rest)).etag
   }
 
   override async delete(key: string, options: CallOptions & IfMatch = {}): Promise<void> {
@@ -601,7 +554,10 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
     return this.updateWith(key, updater, options)
   }
 
-  /** Adds to a number, and resolves with the sum. The time to live applies only to a new key. A sum beyond 2⁵³ is rounded. */
+  /**
+   * Adds to a number, and resolves with the sum. The time to live applies only to a new key.
+   * Errors: `invalid_value` with `mayBeApplied` if the sum is beyond 2⁵³. `AnnealClient.increment` returns a bigint.
+   */
   async increment(
     this: ConsistentBucket<number>,
     key: string,
@@ -610,7 +566,14 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
     checkOptions(options, ...callOptions, 'ttlSeconds', 'by')
     checkKeys([key])
     const all = this.withTtl(options)
-    return Number((await this.write(() => this.client.increment(this.name, key, all))).value)
+    const { value } = await this.write(() => this.client.increment(this.name, key, all))
+    if (Number.isSafeInteger(Number(value))) return Number(value)
+    const error = this.codec.invalid(
+      key,
+      `is now ${value}, which a JavaScript number would round: call increment of the client, which returns a bigint`
+    )
+    error.mayBeApplied = true
+    throw error
   }
 
   /** Starts the time to live of a key again. Resolves with false if the key has no value. */
@@ -622,7 +585,7 @@ export class ConsistentBucket<T> extends Bucket<T, RevisedEntry<T>> {
   }
 
   /** Takes a lock, as `AnnealClient.lock` does. Its value is not JSON, so keep locks in a bucket of their own. */
-  async lock(key: string, options: LockOptions): Promise<Lock | null> {
+  async lock(key: string, options: LockOptions): Promise<Lock> {
     checkKeys([key])
     checkOptions(options, ...lockOptions)
     return this.write(() => this.client.lock(this.name, key, options))
@@ -652,7 +615,7 @@ export class LwwBucket<T> extends Bucket<T, Entry<T>> {
 export class CrdtBucket<T> extends Bucket<T, Entry<T>> {
   readonly type = 'crdt'
 
-  /** Applies operations to a document, all or none. Their paths and values follow the handle's type. The handle's time to live starts again with each patch. */
+  /** Applies operations to a document, all or none. Their paths and values follow the handle's type. The handle's time to live applies only to a new document. */
   async patch(
     key: string,
     ops: readonly PatchOf<T>[],
@@ -662,9 +625,12 @@ export class CrdtBucket<T> extends Bucket<T, Entry<T>> {
     checkArgument('the operations', ops, kinds.array)
     checkKeys([key])
     const loss = lossIn(ops, 'ops')
-    if (loss !== null) throw this.invalid(key, `cannot be patched, because ${loss}: ${jsonAdvice}`)
+    if (loss !== null)
+      throw this.codec.invalid(key, `cannot be patched, because ${loss}: ${jsonAdvice}`)
     const untyped = ops as readonly unknown[] as readonly PatchOperation[]
-    await this.write(() => this.client.patch(this.name, key, untyped, this.withTtl(options)))
+    const isDefault = options.ttlSeconds === undefined && this.ttlSeconds !== undefined
+    const all = isDefault ? { ...this.withTtl(options), keepTtl: true } : options
+    await this.write(() => this.client.patch(this.name, key, untyped, all))
   }
 
   protected entryOf(found: Found): Promise<Entry<T>> {
@@ -687,8 +653,9 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
   }
 
   /**
-   * Stores a value in place of the entry `replacing`, which an earlier read has returned. Without that entry, the write has
-   * seen no value, so the resolver merges it with the present ones. Resolves with the ETag of the stored value.
+   * Stores a value in place of the entry `replacing`, which an earlier read has returned. The key keeps what the options do not name.
+   * Without that entry, the write has seen no value, so the resolver merges it with the present ones, and the handle's time to live
+   * starts again. Resolves with the ETag of the stored value.
    */
   async put(
     key: string,
@@ -698,10 +665,10 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
     checkOptions(options, ...writeOptions, 'replacing')
     checkKeys([key])
     // The resolver could hide a part of the value that JSON would change.
-    await this.encode(key, value)
+    const text = await this.codec.encode(key, value)
     const { replacing, ...rest } = options
     try {
-      if (replacing) return await this.store(key, value, { ...rest, context: replacing.context })
+      if (replacing) return await this.#replace(key, text, replacing, rest)
     } catch (thrown) {
       // Many puts have replaced the same entry, so this one merges what they have left.
       if (!hasCode(thrown, 'too_many_siblings')) throw thrown
@@ -709,7 +676,24 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
     const merged = async (values: readonly Sibling[]) =>
       values.length === 0 ? value : this.#resolve([...(await this.#decodeAll(key, values)), value])
     // The read needs no more replicas than the write. A value that it misses stays as a sibling.
-    return (await this.change(key, merged, this.withTtl({ ...rest, r: rest.w }))).etag
+    const all = { ...(replacing ? rest : this.withTtl(rest)), r: rest.w }
+    return (await this.change(key, merged, all)).etag
+  }
+
+  async #replace(
+    key: string,
+    text: string,
+    entry: ResolvedEntry<T>,
+    { ttlSeconds, w, ...call }: WriteOptions & Quorums<'w'>
+  ): Promise<string> {
+    const { context } = entry
+    const seen =
+      siblingsByEntry.get(entry) ??
+      valuesOf(await this.client.get(this.name, key, { ...call, r: w, context }))
+    const edit = editOf(seen, { ttlSeconds }, { ttlSeconds: this.ttlSeconds, contentType })
+    const whole = await this.codec.withUntouched(key, text, seen)
+    const all = { ...call, ...edit, w, context, bucketType: this.type } as const
+    return (await this.write(() => this.client.put(this.name, key, whole, all))).etag
   }
 
   /** Deletes the entry `replacing`, and spares the writes that it has not seen. Without that entry, it deletes all present values. */
@@ -739,14 +723,13 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
   }
 
   protected async entryOf(found: Found): Promise<ResolvedEntry<T>> {
-    return { ...(await this.plainEntryOf(found)), context: found.context }
+    const entry = { ...(await this.plainEntryOf(found)), context: found.context }
+    siblingsByEntry.set(entry, found.siblings)
+    return entry
   }
 
   #decodeAll(key: string, siblings: readonly Sibling[]): Promise<T[]> {
-    const oldestFirst = [...siblings].sort(
-      (a, b) => Date.parse(a.lastModified) - Date.parse(b.lastModified)
-    )
-    return Promise.all(oldestFirst.map((sibling) => this.decode(key, sibling.text())))
+    return Promise.all(oldestFirst(siblings).map(({ value }) => this.codec.decode(key, value)))
   }
 }
 
@@ -756,23 +739,15 @@ function onlyTransient(thrown: unknown): AnnealClientError {
   throw thrown
 }
 
-function rethrow(_key: string, error: AnnealClientError): never {
-  throw error
-}
-
-/** Resolves with undefined in place of an invalid value, which it reports. */
+/** With `onInvalid`, resolves with undefined in place of an invalid value, which it reports there. */
 function ifValid<Value>(
   key: string,
   value: Promise<Value>,
   onInvalid: OnInvalid['onInvalid']
 ): Promise<Value | undefined> {
   return value.catch((thrown) => {
-    if (!hasCode(thrown, 'invalid_value')) throw thrown
-    onInvalid?.(key, thrown)
+    if (onInvalid === undefined || !hasCode(thrown, 'invalid_value')) throw thrown
+    onInvalid(key, thrown)
     return undefined
   })
-}
-
-export function wrongType(detail: string): AnnealClientError {
-  return AnnealClientError.misused(detail, { code: 'wrong_type', title: 'Wrong type' })
 }

@@ -9,6 +9,8 @@ export type ErrorCode =
   | 'unexplained'
   | 'unexpected_answer'
   | 'invalid_value'
+  | 'lock_held'
+  | 'lock_lost'
 
 /** The body of an error, as `application/problem+json` (RFC 9457) with the fields that Anneal adds. */
 export interface Problem {
@@ -25,7 +27,9 @@ export interface Problem {
  * - `aborted`: the caller's signal ended the call. A write may have been applied unless `sent` is false.
  * - `unexplained`: an error response without a body, as for HEAD.
  * - `unexpected_answer`: the response did not come from an Anneal node.
- * - `invalid_value`: a handle has met a value that is not JSON, or that fails its schema.
+ * - `invalid_value`: a handle has met a value that is not JSON, that fails its schema, or that it cannot return or edit exactly.
+ * - `lock_held`: another client holds the lock.
+ * - `lock_lost`: the lock was lost before the end of its `await using` block.
  * - `bad_parameter` or `bad_key` with status 0: an argument is invalid and nothing was sent.
  */
 export class AnnealClientError extends Error {
@@ -99,6 +103,26 @@ export class AnnealClientError extends Error {
   /** Reports a name that a URL cannot contain. */
   static badKey(detail: string): AnnealClientError {
     return AnnealClientError.misused(detail, { code: 'bad_key', title: 'Bad key' })
+  }
+
+  static invalidValue(detail: string): AnnealClientError {
+    return AnnealClientError.misused(detail, { code: 'invalid_value', title: 'Invalid value' })
+  }
+
+  static wrongType(detail: string): AnnealClientError {
+    return AnnealClientError.misused(detail, { code: 'wrong_type', title: 'Wrong type' })
+  }
+
+  /** Reports a condition on a key that the client itself has found unmet. */
+  static unmet(key: string, detail: string): AnnealClientError {
+    const problem: Problem = {
+      code: 'precondition_failed',
+      title: 'Precondition failed',
+      detail,
+      status: 412,
+      key
+    }
+    return new AnnealClientError('', problem, true)
   }
 
   /** Reports an invalid argument. */

@@ -7,11 +7,10 @@ import {
   type HandleParts,
   LwwBucket,
   SiblingsBucket,
-  type SiblingsBucketOptions,
-  wrongType
+  type SiblingsBucketOptions
 } from './buckets.ts'
 import type { Call } from './call.ts'
-import { hasCode } from './client-error.ts'
+import { AnnealClientError, hasCode } from './client-error.ts'
 import { callOptions } from './data-calls.ts'
 import { DataClient } from './data-client.ts'
 import type {
@@ -174,7 +173,7 @@ export class AnnealClient extends DataClient {
     const present = await this.caller.json<BucketSummary>(call('GET', bucketPath(bucket)), 'type')
     if (present.type === type) return false
     if (present.type === 'siblings' && present.keys === 0) return true
-    throw wrongType(
+    throw AnnealClientError.wrongType(
       `bucket ${JSON.stringify(bucket)} has the type ${present.type}, not ${type}: read it through ${present.type}Bucket`
     )
   }
@@ -188,7 +187,7 @@ export class AnnealClient extends DataClient {
       if (!hasCode(thrown, 'forbidden')) throw thrown
       const present = (await this.bucket(bucket)).type
       if (present === type) return
-      throw wrongType(
+      throw AnnealClientError.wrongType(
         `bucket ${JSON.stringify(bucket)} has the type ${present}, and this token may not change that: run \`anneal bucket ${bucket} --type ${type}\` with an admin token`
       )
     }
@@ -196,8 +195,8 @@ export class AnnealClient extends DataClient {
 
   /**
    * Reads a key, passes its values to `merge`, and writes the result in their place. It retries transient errors for ten
-   * seconds, and never applies a change twice. Updates of one key by this client run in order. The key keeps its content type and its
-   * expiry, unless the options name others.
+   * seconds, and never applies a change twice. Updates of one key by this client run in order. The key keeps its expiry, its content type
+   * and its metadata, unless the options name others. An `lww` or `crdt` bucket refuses the write with `wrong_type`.
    *
    * In a consistent bucket it is a compare-and-set, and starts again if another client was first. If the outcome of its write
    * stays unknown, it throws AnnealClientError with `mayBeApplied`. If other clients are still first after `retryForMs`, the code is `conflict`.
@@ -241,11 +240,11 @@ export class AnnealClient extends DataClient {
   }
 
   /**
-   * Takes a lock in a consistent bucket. Resolves with null if another client still holds it after `waitSeconds`. It retries
+   * Takes a lock in a consistent bucket. It fails with `lock_held` if another client still holds it after `waitSeconds`. It retries
    * transient errors. If it fails or is aborted, it releases what it may have taken. Only if that fails too can the lock
    * stay blocked, for at most one lease or five seconds.
    */
-  async lock(bucket: string, key: string, options: LockOptions): Promise<Lock | null> {
+  async lock(bucket: string, key: string, options: LockOptions): Promise<Lock> {
     return new Lease(this, bucket, key, options).take()
   }
 

@@ -45,7 +45,15 @@ interface KeyCall extends Call {
 export const callOptions = ['sloppy', 'timeoutMs', 'signal'] as const
 export const writeOptions = ['r', 'w', 'context', 'ifMatch', 'ifNoneMatch', 'bucketType'] as const
 export const touchOptions = ['ifMatch', 'ifNoneMatch', 'ttlSeconds'] as const
-const putOptions = [...writeOptions, 'contentType', 'meta', 'ttlSeconds', 'keepTtl'] as const
+const putOptions = [
+  ...writeOptions,
+  'contentType',
+  'meta',
+  'ttlSeconds',
+  'keepTtl',
+  'keepMeta',
+  'sibling'
+] as const
 export const rangeOptions = ['prefix', 'start', 'end', 'reverse', 'limit', 'r'] as const
 
 /** The methods of a put, a delete, an increment and a touch. */
@@ -61,8 +69,19 @@ export function keyCall(
   action?: 'increment' | 'touch'
 ): KeyCall {
   const shared = callQuery(options, ...own)
-  const { r, w, sibling, by, ttlSeconds: ttl, keepTtl, bucketType, wait } = options
-  const query = { ...shared, r, w, sibling, by: by?.toString(), ttl, keepTtl, bucketType, wait }
+  const { r, w, sibling, by, ttlSeconds: ttl, keepTtl, keepMeta, bucketType, wait } = options
+  const query = {
+    ...shared,
+    r,
+    w,
+    sibling,
+    by: by?.toString(),
+    ttl,
+    keepTtl,
+    keepMeta,
+    bucketType,
+    wait
+  }
   const headers = dataHeaders(options)
   const keyPath = `/kv/${segment('bucket', bucket)}/${segment('key', key)}`
   const path = withQuery(action === undefined ? keyPath : `${keyPath}/${action}`, query)
@@ -186,8 +205,8 @@ const writeFields = ['ifMatch', 'ifNoneMatch', 'idempotencyKey']
 /** The fields of each operation of a batch, besides `op`, `bucket` and `key`. The server would ignore those of another operation. */
 const fieldsByOperation = {
   get: ['context', 'state'],
-  put: [...writeFields, 'context', 'ttl', 'value', 'contentType'],
-  patch: [...writeFields, 'context', 'ttl', 'ops'],
+  put: [...writeFields, 'context', 'ttl', 'keepTtl', 'value', 'contentType', 'meta', 'keepMeta'],
+  patch: [...writeFields, 'context', 'ttl', 'keepTtl', 'ops'],
   delete: [...writeFields, 'context', 'onlySeen'],
   increment: [...writeFields, 'ttl', 'by'],
   touch: [...writeFields, 'ttl'],
@@ -198,7 +217,10 @@ const operationKind = oneOf(...Object.keys(fieldsByOperation))
 function operationAsJson(operation: BatchOperation): object {
   checkArgument('the op of an operation', operation?.op, operationKind)
   checkOptions(operation, 'op', 'bucket', 'key', ...fieldsByOperation[operation.op])
-  if (operation.op === 'put') return { ...operation, value: toBase64(bytesOf(operation.value)) }
+  if (operation.op === 'put') {
+    const meta = operation.meta && Object.fromEntries(entriesOf(operation.meta))
+    return { ...operation, value: toBase64(bytesOf(operation.value)), meta }
+  }
   if (operation.op === 'increment') return { ...operation, by: operation.by?.toString() }
   if (operation.op !== 'set') return operation
   checkArgument('the siblings', operation.siblings, kinds.array)

@@ -133,7 +133,7 @@ export class DataClient {
     options: PatchOptions = {}
   ): Promise<PatchResult> {
     checkArgument('the operations', ops, kinds.array)
-    const patch = keyCall('PATCH', bucket, key, options, [...writeOptions, 'ttlSeconds'])
+    const patch = keyCall('PATCH', bucket, key, options, [...writeOptions, 'ttlSeconds', 'keepTtl'])
     patch.headers.set('content-type', 'application/json')
     const answer = await this.caller.call({ ...patch, body: jsonBody({ ops }) })
     const document =
@@ -165,7 +165,10 @@ export class DataClient {
     return answer.status === 404 ? null : writeResultOf(answer)
   }
 
-  /** Deletes the versions that the context covers, or without a context all versions that a read finds. */
+  /**
+   * Deletes the versions that the context covers, or without a context all versions that a read finds. In an `lww` bucket, it fails
+   * with `precondition_failed` if the key was written after the read of the context.
+   */
   async delete(bucket: string, key: string, options: DeleteOptions = {}): Promise<WriteResult> {
     return writeResultOf(
       await this.caller.call(keyCall('DELETE', bucket, key, options, writeOptions))

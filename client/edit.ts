@@ -11,33 +11,34 @@ export interface EditOptions {
   readonly meta?: PutOptions['meta']
 }
 
-/** Returns the options of a put that replaces these values. `ifNew` applies if there are none. */
+/**
+ * Returns the options of a put that replaces these values. `ifNew` applies if there are none. The node keeps the expiry and the
+ * metadata. It must read the key for that, so the put asks for it only if there is something to keep. The copies in the
+ * put apply only if the values expire or are deleted before it arrives.
+ */
 export function editOf(
   values: readonly ValueInfo[],
   named: EditOptions,
   ifNew: Omit<EditOptions, 'meta'>
-): EditOptions & Pick<PutOptions, 'keepTtl'> {
+): EditOptions & Pick<PutOptions, 'keepTtl' | 'keepMeta'> {
   const { ttlSeconds, contentType, meta } = named
+  const latest = oldestFirst(values).pop()
+  const keepMeta = meta === undefined && values.some((value) => value.meta.size > 0)
   return {
-    contentType: contentType ?? values[0]?.contentType ?? ifNew.contentType,
-    meta: meta ?? keptMetaOf(values),
+    contentType: contentType ?? latest?.contentType ?? ifNew.contentType,
+    meta: meta ?? latest?.meta,
+    ...(keepMeta && { keepMeta }),
     ...(ttlSeconds === undefined ? keptExpiryOf(values, ifNew.ttlSeconds) : { ttlSeconds })
   }
 }
 
-/** Returns the metadata of all siblings. The latest one wins where they differ. */
-function keptMetaOf(values: readonly ValueInfo[]): ReadonlyMap<string, string> {
-  const oldestFirst = [...values].sort(
-    (a, b) => Date.parse(a.lastModified) - Date.parse(b.lastModified)
-  )
-  return new Map(oldestFirst.flatMap(({ meta }) => [...meta]))
+export function oldestFirst<Value extends ValueInfo>(values: readonly Value[]): Value[] {
+  return [...values].sort((a, b) => Date.parse(a.lastModified) - Date.parse(b.lastModified))
 }
 
-/** Returns the options with which a write keeps the expiry of these values. Only the cluster's clock knows how much time is left. */
 function keptExpiryOf(values: readonly ValueInfo[], ifNew: number | undefined): PutOptions {
   if (values.length === 0) return { ttlSeconds: ifNew }
   if (values.some(({ expires }) => expires === null)) return { ttlSeconds: 0 }
-  // The time to live applies only if the values expire or are deleted before the write arrives.
   return { keepTtl: true, ttlSeconds: Math.max(1, ...values.map(lifetimeSecondsOf)) }
 }
 

@@ -20,7 +20,6 @@ export type {
   RevisedEntry,
   SiblingsBucket,
   SiblingsBucketOptions,
-  StandardSchema,
   Updater,
   WriteOptions
 } from './buckets.ts'
@@ -45,4 +44,5 @@ export {
   type UpdateResult,
   unchanged
 } from './update.ts'
+export type { StandardSchema } from './value-codec.ts'
 export type { MirrorOptions, WatchEvent, WatchOptions, WatchPut } from './watch.ts'

@@ -26,7 +26,7 @@ export interface LockOptions {
 
 /**
  * A lock that this client has taken. Its methods retry transient errors twice. They may be called again after any error,
- * and never affect a later holder. `await using` releases it at the end of the block.
+ * and never affect a later holder. `await using` releases it at the end of the block, and throws `lock_lost` if it was lost before.
  */
 export interface Lock extends AsyncDisposable {
   /** The fencing token. Each holder has a greater one than all earlier holders, and keeps it when it renews. */
@@ -79,6 +79,7 @@ export class Lease implements Lock {
   readonly #ended = new AbortController()
   /** Whether a claim may have reached the cluster. */
   #hasClaimed = false
+  #isReleased = false
   /** The ETag from the latest confirmed renewal. Null until the lock is taken. */
   #etag: string | null = null
   /** When the trusted part of the lease ends, by `performance.now`. Null until the lock is taken. */
@@ -102,14 +103,14 @@ export class Lease implements Lock {
     return this.#ended.signal
   }
 
-  /** Takes the lock. Resolves with null if another client still holds it after `waitSeconds`. */
-  async take(): Promise<Lock | null> {
+  /** Takes the lock. Errors: `lock_held` if another client still holds it after `waitSeconds`. */
+  async take(): Promise<Lock> {
     const deadlineMs = performance.now() + (this.#options.waitSeconds ?? 0) * 1000
     try {
-      if (!(await retrying(() => this.#claim(deadlineMs), deadlineMs))) return null
+      await retrying(() => this.#claim(deadlineMs), deadlineMs)
     } catch (thrown) {
       // The release goes on in the background if it is slow, because an abort must not wait for a node that is silent.
-      if (this.#hasClaimed)
+      if (this.#hasClaimed && !hasCode(thrown, 'lock_held'))
         await Promise.race([this.release().catch(() => {}), sleep(releaseWaitMs)])
       throw thrown
     }
@@ -123,6 +124,7 @@ export class Lease implements Lock {
 
   async release(): Promise<boolean> {
     const wasHeld = !this.signal.aborted
+    this.#isReleased = true
     this.#end()
     const remove = (ifMatch: string) => this.#keys.delete(this.#bucket, this.#key, { ifMatch })
     const isRemoved = await retrying(() => this.#whileOwn(remove))
@@ -130,11 +132,14 @@ export class Lease implements Lock {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.release()
+    const wasReleased = this.#isReleased
+    if ((await this.release()) || wasReleased) return
+    const detail = `the lock ${this.#bucket}/${this.#key} was lost before the end of its block, so another client may have taken it: use a longer ttlSeconds, or autoRenew`
+    throw AnnealClientError.misused(detail, { code: 'lock_lost', title: 'Lock lost' })
   }
 
-  /** Reads the key until it is free, and then takes it. Returns false if another client holds it until the deadline. */
-  async #claim(deadlineMs: number): Promise<boolean> {
+  /** Reads the key until it is free, and then takes it. Errors: `lock_held` if another client holds it until the deadline. */
+  async #claim(deadlineMs: number): Promise<void> {
     const { signal } = this.#options
     for (;;) {
       const read = await this.#keys.get(this.#bucket, this.#key, { signal })
@@ -148,10 +153,13 @@ export class Lease implements Lock {
         const taken = await unlessOvertaken(this.#extend(claim.etag, signal))
         if (taken?.revision === undefined) continue
         this.token = taken.revision
-        return true
+        return
       }
       const seconds = Math.min(Math.ceil((deadlineMs - performance.now()) / 1000), waitSecondsMax)
-      if (!(seconds > 0)) return false
+      if (!(seconds > 0)) {
+        const detail = `${JSON.stringify(read.text())} holds the lock ${this.#bucket}/${this.#key}: try again later, or pass a longer waitSeconds`
+        throw AnnealClientError.misused(detail, { code: 'lock_held', title: 'Lock held' })
+      }
       await this.#keys.waitForChange(this.#bucket, this.#key, read.etag, { seconds, signal })
     }
   }

@@ -27,7 +27,7 @@ export const kinds = {
 
 /** An option has the same kind in every method that takes it. The server checks the ranges. */
 const optionKinds: readonly (readonly [string, Kind])[] = [
-  ['sloppy keepTtl reverse values state initial autoRenew autoBatch snapshot', kinds.flag],
+  ['sloppy keepTtl keepMeta reverse values state initial autoRenew autoBatch snapshot', kinds.flag],
   ['local all force verify redis details onlySeen', kinds.flag],
   ['prefix start end cursor since contentType holder sibling ifRange bucketType', kinds.text],
   ['timeoutMs retryForMs ttlSeconds ttlSecondsIfNew waitSeconds seconds limit', kinds.amount],

@@ -24,7 +24,7 @@ export interface Value {
   readonly value: Uint8Array
   /** Decodes the value as UTF-8. */
   text(): string
-  /** Parses the value as JSON, without checking that it is a `T`. Throws SyntaxError. */
+  /** Parses the value as JSON, without checking that it is a `T`. Throws SyntaxError, or `invalid_value` for an integer that it would round. */
   json<T = unknown>(): T
 }
 
@@ -83,8 +83,8 @@ export interface ReadOptions extends CallOptions {
 
 /**
  * The conditions of a write. A write whose condition does not hold is refused with `precondition_failed`. Only in a
- * consistent bucket are the check and the write atomic. Any other refuses `ifNoneMatch` with `wrong_type`, and `lww` also
- * `ifMatch`. In `siblings` and `crdt`, two writers can pass the same `ifMatch`, and both values are kept.
+ * consistent bucket are the check and the write atomic. Any other refuses `ifNoneMatch` with `wrong_type`, and `lww` and
+ * `crdt` also `ifMatch`. In `siblings`, two writers can pass the same `ifMatch`, and both values are kept.
  */
 export interface Conditions {
   /** The key must have this ETag, or with `*` any value at all. */
@@ -98,7 +98,7 @@ export interface DeleteOptions extends CallOptions, Conditions {
   /** The quorum of the read that a condition needs, or a delete without a context. */
   readonly r?: Quorum | undefined
   readonly w?: Quorum | undefined
-  /** The context of the preceding read. A put without one is blind and creates a sibling. */
+  /** The context of the preceding read. A put without one is blind and creates a sibling. A consistent bucket refuses it. */
   readonly context?: string | null | undefined
   /** The write is refused with `wrong_type` if the bucket has another type. */
   readonly bucketType?: BucketProperties['type'] | undefined
@@ -112,6 +112,10 @@ export interface PutOptions extends DeleteOptions {
   readonly ttlSeconds?: number | undefined
   /** If the key has a value, the new one keeps its expiry, and `ttlSeconds` does not apply. */
   readonly keepTtl?: boolean | undefined
+  /** If the key has a value, the new one keeps its metadata, and `meta` does not apply. A consistent key needs its ETag in `ifMatch`. */
+  readonly keepMeta?: boolean | undefined
+  /** The ETag of the one sibling whose expiry and metadata the new value keeps. */
+  readonly sibling?: string | undefined
 }
 
 export interface TouchOptions extends CallOptions, Conditions, Pick<PutOptions, 'ttlSeconds'> {}
@@ -136,7 +140,7 @@ export type PatchOperation =
   | { readonly op: 'delete'; readonly path: string }
 
 /** The options of a patch. With the `context` of an earlier read, the patch removes only what that read has seen. */
-export interface PatchOptions extends DeleteOptions {
+export interface PatchOptions extends DeleteOptions, Pick<PutOptions, 'keepTtl'> {
   /** Seconds until the document expires; 0 means never. By default it keeps its expiry. */
   readonly ttlSeconds?: number | undefined
 }
@@ -164,10 +168,13 @@ export type BatchOperation =
       /** Returns a document as its state, which a `set` operation accepts, and not as plain JSON. */
       readonly state?: boolean | undefined
     })
-  | (WriteOperation<'patch'> & { readonly ops: readonly PatchOperation[] })
-  | (WriteOperation<'put'> & Pick<NewSibling, 'value' | 'contentType'>)
+  | (WriteOperation<'patch'> &
+      Pick<PutOptions, 'keepTtl'> & { readonly ops: readonly PatchOperation[] })
+  | (WriteOperation<'put'> &
+      Pick<NewSibling, 'value'> &
+      Pick<PutOptions, 'contentType' | 'meta' | 'keepTtl' | 'keepMeta'>)
   | (Omit<WriteOperation<'delete'>, 'ttl'> & {
-      /** With a `context`: an `lww` or `crdt` bucket refuses the delete with 412 if the key has changed since. */
+      /** With a `context`: a `crdt` bucket refuses the delete with 412 if the key has changed since, as an `lww` bucket always does. */
       readonly onlySeen?: boolean | undefined
     })
   | (Omit<WriteOperation<'increment' | 'touch'>, 'context'> & {

@@ -1,8 +1,8 @@
 /** Updates a key by reading, merging and writing, with retries. Decision 0038 explains the rules. */
 
-import { AnnealClientError } from './client-error.ts'
+import { AnnealClientError, hasCode } from './client-error.ts'
 import type { DataClient } from './data-client.ts'
-import { editOf } from './edit.ts'
+import { type EditOptions, editOf } from './edit.ts'
 import { checkOptions } from './requests.ts'
 import { keptLosing, outageMsMax } from './retry.ts'
 import { sleep } from './sleep.ts'
@@ -31,7 +31,7 @@ export type Merge<Result = Merged> = (values: readonly Sibling[]) => Result | Pr
 /** The options of `update`. `context` applies to its read. Without `ttlSeconds`, `contentType` or `meta`, the key keeps what it has. */
 export interface UpdateOptions
   extends ReadOptions,
-    Omit<PutOptions, 'ifMatch' | 'ifNoneMatch' | 'keepTtl'> {
+    Omit<PutOptions, 'ifMatch' | 'ifNoneMatch' | 'keepTtl' | 'keepMeta' | 'sibling'> {
   /** The time to live if the key has no value, and `ttlSeconds` is not given. Default: the bucket's `ttl`. */
   readonly ttlSecondsIfNew?: number | undefined
   /** No further attempt starts after this time. Default: two minutes. Other errors than lost races end the update after ten seconds. */
@@ -99,21 +99,38 @@ export async function runUpdate(
     const merged = await merge(values)
     if (merged === unchanged || (merged === deleteKey && values.length === 0)) return null
     if (merged === deleteKey) {
-      const remove = () => keys.delete(bucket, key, { ...shared, w, bucketType, ...basisOf(read) })
+      const remove = () =>
+        keys.delete(bucket, key, { ...shared, r, w, bucketType, ...basisOf(read) })
       if ((await send(remove)) === 'read') continue
       return null
     }
-    const defaults = {
-      ...shared,
-      w,
-      bucketType,
-      ...editOf(values, { contentType, meta, ttlSeconds }, { ttlSeconds: ttlSecondsIfNew }),
-      ...basisOf(read)
-    }
-    const { value, ...write } = writeOf(merged, defaults)
-    const written = await send(() => keys.put(bucket, key, value, write))
+    const { value, ...named } = contentOf(merged, { contentType, meta, ttlSeconds })
+    const edit = editOf(values, named, { ttlSeconds: ttlSecondsIfNew })
+    const write = { ...shared, r, w, bucketType, ...edit, ...basisOf(read) }
+    const written = await send(() => putUnlessLossy(keys, bucket, key, value, write))
     if (written !== 'read') return { ...written, kind: 'value', value }
   }
+}
+
+/** Puts a value that is based on a read, unless the bucket would let it replace a later write. Errors: also `wrong_type`. */
+export async function putUnlessLossy(
+  keys: DataClient,
+  bucket: string,
+  key: string,
+  value: Uint8Array,
+  write: PutOptions
+): Promise<WriteResult> {
+  const refusal = (type: unknown) =>
+    AnnealClientError.wrongType(
+      `bucket ${JSON.stringify(bucket)} has the type ${type}, where this write could undo a change that its read has not seen, so nothing was written: use a consistent bucket, a patch in a crdt bucket, or a plain put of the whole value`
+    )
+  if (write.bucketType === 'lww') throw refusal(write.bucketType)
+  if (write.bucketType !== undefined || write.context === undefined)
+    return keys.put(bucket, key, value, write)
+  return keys.put(bucket, key, value, { ...write, bucketType: 'siblings' }).catch((thrown) => {
+    const type = hasCode(thrown, 'wrong_type') && thrown.problem['bucketType']
+    throw type ? refusal(type) : thrown
+  })
 }
 
 /** Ties a write to its read: by a condition in a consistent bucket, and by the context in any other. */
@@ -128,7 +145,11 @@ export function valuesOf(read: GetResult): readonly Sibling[] {
   return read.kind === 'siblings' ? read.siblings : [read]
 }
 
-function writeOf(merged: Merged, options: PutOptions): PutOptions & { readonly value: Uint8Array } {
+/** Returns the bytes of a merge's result, and what it or the options name. */
+function contentOf(
+  merged: Merged,
+  options: EditOptions
+): EditOptions & { readonly value: Uint8Array } {
   const isBare = typeof merged !== 'object' || merged === null || merged instanceof Uint8Array
   if (isBare) return { ...options, value: bytesOf(merged) }
   const { contentType = options.contentType, meta = options.meta } = merged

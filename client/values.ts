@@ -1,4 +1,5 @@
 import { AnnealClientError } from './client-error.ts'
+import { parseExactly } from './exact-json.ts'
 import type { HeaderMap } from './transport.ts'
 import type { Revised, Sibling, Value, ValueInfo } from './types.ts'
 
@@ -32,7 +33,7 @@ const decoders: PropertyDescriptorMap = {
   },
   json: {
     value(this: Value) {
-      return JSON.parse(new TextDecoder().decode(this.value))
+      return parseExactly(new TextDecoder().decode(this.value))
     }
   }
 }

@@ -23,5 +23,4 @@ console.log((await tags.get('tea'))?.value)
 
 const locks = client.consistentBucket('locks')
 await using lock = await locks.lock('invoices', { ttlSeconds: 30, waitSeconds: 10 })
-if (lock === null) throw new Error('another process holds the lock')
 console.log(`writing the invoices with the fencing token ${lock.token}`)

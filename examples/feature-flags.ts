@@ -17,7 +17,8 @@ export async function deleteFlag(client: AnnealClient, name: string): Promise<vo
 
 /** Yields all flags once they are loaded, and again after each change, until the signal aborts. */
 export function followFlags(client: AnnealClient, signal: AbortSignal) {
-  return flagsOf(client).mirror({ signal })
+  const onInvalid = (name: string) => console.error(`the flag ${name} is not JSON, so it is off`)
+  return flagsOf(client).mirror({ signal, onInvalid })
 }
 
 if (import.meta.main) {

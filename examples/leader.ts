@@ -12,7 +12,7 @@ const locks = client.consistentBucket('locks')
 async function lead(holder: string, work: (lock: Lock) => Promise<void>): Promise<void> {
   const options = { holder, ttlSeconds: 10, waitSeconds: Infinity, autoRenew: true }
   const lock = await locks.lock('leader', options)
-  if (lock !== null) await work(lock).finally(() => lock.release())
+  await work(lock).finally(() => lock.release())
 }
 
 const terms: string[] = []

@@ -5,7 +5,13 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { type TestContext, test } from 'node:test'
-import { AnnealClient, AnnealClientError, type Lock, type WatchEvent } from '../../client/index.ts'
+import {
+  AnnealClient,
+  AnnealClientError,
+  hasCode,
+  type Lock,
+  type WatchEvent
+} from '../../client/index.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: The arguments and results are JSON that the scenarios check.
 type Json = any
@@ -81,7 +87,10 @@ export function typescriptAdapter(): { ask: Ask; stop(): void } {
         return { ...(event as WatchEvent), kind: event?.type, value }
       },
       async lock() {
-        const taken = await client.lock(bucket, key, options)
+        const taken = await client.lock(bucket, key, options).catch((thrown) => {
+          if (hasCode(thrown, 'lock_held')) return null
+          throw thrown
+        })
         lock = taken ?? lock
         return taken?.token
       },

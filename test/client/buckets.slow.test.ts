@@ -52,7 +52,7 @@ test('a siblings handle merges what it has not seen, and replaces what it has', 
 })
 
 test('an update keeps the expiry and the content type', async () => {
-  for (const type of ['consistent', 'lww', 'siblings'] as const) {
+  for (const type of ['consistent', 'siblings'] as const) {
     const bucket = `kept-${type}`
     await client.setBucket(bucket, { type, ttl: 50 })
     for (const ttlSeconds of [5000, 0]) {
@@ -296,7 +296,7 @@ test('a watch outlasts the first write of its bucket, and an invalid value', asy
   assert.equal(await invalid.promise, 'a')
 })
 
-test('a mirror follows changes and a drop, and leaves out invalid values', async () => {
+test('a mirror follows changes and a drop, and reports the invalid values that it leaves out', async () => {
   const flags = client.consistentBucket<number>('mirrored')
   await flags.put('a', 1)
   const steps: [object, () => Promise<unknown>][] = [
@@ -305,11 +305,12 @@ test('a mirror follows changes and a drop, and leaves out invalid values', async
     [{ b: 2 }, () => client.dropBucket('mirrored')],
     [{}, () => flags.put('c', 3)]
   ]
-  for await (const state of flags.mirror()) {
+  const invalid = new Set<string>()
+  for await (const state of flags.mirror({ onInvalid: (key) => invalid.add(key) })) {
     if (state.has('c')) break
     if (isDeepStrictEqual(Object.fromEntries(state), steps[0]?.[0])) await steps.shift()?.[1]()
   }
-  assert.deepEqual(steps, [])
+  assert.deepEqual([steps, [...invalid]], [[], ['a']])
 })
 
 test('a handle notices another type that its new bucket gets later', async () => {

@@ -60,7 +60,6 @@ test('TypeScript: a write with a condition works without a majority', async () =
   await connect().put('plain', 'k', 'b', { ifMatch: etag, r, w })
   const ops = [{ op: 'increment', path: '/n' }] as const
   await connect().patch('crdt', 'other', ops, { w })
-  await connect().patch('crdt', 'other', ops, { ifMatch: '*', r, w })
   await connect().delete('crdt', 'other', { r, w })
 })
 
