@@ -11,7 +11,7 @@ export function registerDelete(program: CliCommand): void {
   const command = addCommand(program, 'delete', {
     summary: 'delete a key, or all keys with a prefix',
     details:
-      'The command reads the key first and deletes exactly those versions. With --blind or in a consistent bucket, it deletes all versions that exist at the time. With --prefix it asks first, and spares a key that is written after it has listed it. After a failure, run it again.',
+      'The command reads the key first and deletes exactly those versions. In an lww bucket, it fails if the key has a later value. With --blind or in a consistent bucket, it deletes all versions that exist at the time. With --prefix it asks first, and spares a key that is written after it has listed it. After a failure, run it again.',
     examples: [
       'delete users ada',
       'delete files --prefix ada/ --dry-run',
@@ -37,13 +37,13 @@ function deleteKey(
   bucket: string,
   key: string
 ): Promise<void> {
-  const { blind, w, ifMatch } = write.options
+  const { blind, r, w, ifMatch } = write.options
   return readThenWrite(write, bucket, key, async (context) => {
     // A delete without a context would remove versions that were written after the read.
     if ((context ?? ifMatch) === undefined && !blind) {
       return { text: `there is no ${bucket}/${key}: nothing was deleted` }
     }
-    const result = await write.client.delete(bucket, key, { context, w, ifMatch })
+    const result = await write.client.delete(bucket, key, { context, r, w, ifMatch })
     return { result, text: `deleted ${bucket}/${key}` }
   })
 }

@@ -23,7 +23,7 @@ export function registerPatch(program: CliCommand): void {
     ]
   })
     .keyArguments()
-    .argument('[operations]', 'the operations; read from stdin if they are - or omitted')
+    .argument('[operations]', 'the operations, or - to read them from stdin')
     .addOption(ttlOption('unchanged'))
     .option('--context <context>', 'remove only what the read with this causal context has seen')
     .addOption(quorumOption('w'))

@@ -1,6 +1,8 @@
 import { editOf } from '../../client/edit.ts'
+import { type GetResult, hasCode, type WriteResult } from '../../client/index.ts'
+import { putUnlessLossy, valuesOf } from '../../client/update.ts'
 import { amount } from '../../core/wording.ts'
-import { addCommand, type CliCommand } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
 import { ttlOption } from '../common/options.ts'
 import { addWriteOptions, type ReadThenWriteOptions, readThenWrite } from './read-then-write.ts'
@@ -13,7 +15,15 @@ interface PutOptions extends ReadThenWriteOptions {
   readonly ttl?: number
 }
 
+interface Put {
+  readonly bucket: string
+  readonly key: string
+  readonly value: Uint8Array
+  readonly context: string | undefined
+}
+
 const plainText = 'text/plain; charset=utf-8'
+const lossesMax = 100
 
 export function registerPut(program: CliCommand): void {
   const command = addCommand(program, 'put', {
@@ -27,7 +37,7 @@ export function registerPut(program: CliCommand): void {
     ]
   })
     .keyArguments()
-    .argument('[value]', 'the value; read from stdin if it is - or omitted')
+    .argument('[value]', 'the value, or - to read it from stdin')
     .option('--allow-empty', 'accept a value that is empty, or only a line end')
     .option('--if-absent', 'only if the key has no value; needs a consistent bucket')
     .option('--content-type <type>', `stored with the value (default: unchanged, or ${plainText})`)
@@ -35,23 +45,12 @@ export function registerPut(program: CliCommand): void {
     .addOption(ttlOption("unchanged, or the bucket's"))
   addWriteOptions(command).clusterAction<PutOptions>(async (write, bucket, key, given) => {
     const value = await readValue(given, write.terminal)
-    const { contentType, ttl: ttlSeconds, meta, allowEmpty, w, ifMatch, ifAbsent } = write.options
     // An unset variable or a failed command before a pipe gives an empty value, to which `echo` adds a line end.
     const isEmpty = value.length === 0 || (value.length === 1 && value[0] === 0x0a)
-    if (isEmpty && !allowEmpty)
+    if (isEmpty && !write.options.allowEmpty)
       throw usageExit('the value is empty, so nothing was written; --allow-empty stores it')
-    const named = { contentType, ttlSeconds, meta: meta ? undefined : {} }
-    await readThenWrite(write, bucket, key, async (context, readValues) => {
-      const edit = editOf(await readValues(), named, { contentType: plainText })
-      const result = await write.client.put(bucket, key, value, {
-        context,
-        ...edit,
-        // The node reads the key to keep its expiry.
-        r: edit.keepTtl ? write.options.r : undefined,
-        ifMatch,
-        ifNoneMatch: ifAbsent ? '*' : undefined,
-        w
-      })
+    await readThenWrite(write, bucket, key, async (context, read) => {
+      const result = await putValue(write, { bucket, key, value, context }, read)
       const expiry = result.expires === null ? '' : `, which expires at ${result.expires}`
       return {
         result,
@@ -59,4 +58,36 @@ export function registerPut(program: CliCommand): void {
       }
     })
   })
+}
+
+/** Writes a value that keeps what the flags do not name. In a consistent bucket, it reads again if another client was first. */
+async function putValue(
+  { client, options }: Invocation<PutOptions>,
+  { bucket, key, value, context }: Put,
+  first: GetResult | null
+): Promise<WriteResult> {
+  const { contentType, ttl: ttlSeconds, r, w, blind, ifMatch, ifAbsent } = options
+  const named = { contentType, ttlSeconds, meta: options.meta ? undefined : {} }
+  const readKey = async () => (blind || ifAbsent ? null : client.get(bucket, key, { r }))
+  for (let read = first ?? (await readKey()), losses = 0; ; read = await readKey()) {
+    const edit = editOf(read === null ? [] : valuesOf(read), named, { contentType: plainText })
+    const revised = read?.kind === 'value' && read.revision !== undefined ? read.etag : undefined
+    const isTied = revised !== undefined && (ifMatch ?? '*') === '*'
+    const put = {
+      ...edit,
+      context,
+      // The node reads the key to keep its expiry or its metadata.
+      r: edit.keepTtl || edit.keepMeta ? r : undefined,
+      w,
+      ifMatch: isTied ? revised : ifMatch,
+      ifNoneMatch: ifAbsent ? '*' : undefined
+    }
+    if (options.context !== undefined) return putUnlessLossy(client, bucket, key, value, put)
+    try {
+      return await client.put(bucket, key, value, put)
+    } catch (thrown) {
+      const hasLost = isTied && hasCode(thrown, 'precondition_failed') && !thrown.mayBeApplied
+      if (!hasLost || ++losses > lossesMax) throw thrown
+    }
+  }
 }

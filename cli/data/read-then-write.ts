@@ -1,5 +1,4 @@
-import type { Quorum, Sibling, WriteResult } from '../../client/index.ts'
-import { valuesOf } from '../../client/update.ts'
+import type { GetResult, Quorum, WriteResult } from '../../client/index.ts'
 import { amount } from '../../core/wording.ts'
 import type { CliCommand, Invocation } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
@@ -26,17 +25,14 @@ export function addWriteOptions(command: CliCommand): CliCommand {
     .addOption(quorumOption('w'))
 }
 
-/**
- * Reads the key unless an option replaces the read, passes the causal context to `write`, and prints the result. `readValues`
- * returns the values that the write replaces, and reads them if that has not happened yet.
- */
+/** Reads the key unless an option replaces the read, passes the causal context and that read to `write`, and prints the result. */
 export async function readThenWrite(
   { client, options, terminal, print }: Invocation<ReadThenWriteOptions>,
   bucket: string,
   key: string,
   write: (
     context: string | undefined,
-    readValues: () => Promise<readonly Sibling[]>
+    read: GetResult | null
   ) => Promise<{ result?: WriteResult; text: string }>
 ): Promise<void> {
   const { blind, context, r, ifMatch, ifAbsent } = options
@@ -45,9 +41,7 @@ export async function readThenWrite(
   }
   const skipsRead = blind || ifAbsent || (context ?? ifMatch) !== undefined
   const read = skipsRead ? null : await client.get(bucket, key, { r })
-  const readValues = async () =>
-    blind || ifAbsent ? [] : valuesOf(read ?? (await client.get(bucket, key, { r })))
-  const { result, text } = await write(read?.context ?? context, readValues)
+  const { result, text } = await write(read?.context ?? context, read)
   const written = result ?? { context: null, etag: null, expires: null }
   const siblingsSettled = read?.kind === 'siblings' ? read.siblings.length : 0
   await print({ bucket, key, ...written, siblingsSettled }, () => `${printable(text)}\n`)

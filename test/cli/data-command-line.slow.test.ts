@@ -194,8 +194,10 @@ test('an unset variable or a misspelt bucket fails, and changes nothing', async 
     refused.map(({ exitCode }) => exitCode),
     [2, 2, 2, 2]
   )
+  const inLoop = await run(['put', 'slips', 'ada', '--node', n1], { stdin: 'bob tea\n' })
+  assert.equal(inLoop.exitCode, 2)
   assert.equal((await anneal(n1, 'get', 'slips', 'ada')).stdout, 'milk')
-  await run(['put', 'slips', 'ada', '--node', n1], { stdin: 'piped' })
+  await run(['put', 'slips', 'ada', '-', '--node', n1], { stdin: 'piped' })
   assert.equal((await anneal(n1, 'get', 'slips', 'ada')).stdout, 'piped')
   await anneal(n1, 'put', 'slips', 'ada', '', '--allow-empty')
   assert.deepEqual(await anneal(n1, 'get', 'slips', 'ada'), { exitCode: 0, stdout: '', stderr: '' })

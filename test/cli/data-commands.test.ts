@@ -112,7 +112,7 @@ test('put reads the context first and sends it along', async (t) => {
   const outcome = await run(['put', 'b', 'k', 'new', '--w', '2', '--node', node.url])
   assert.deepEqual(outcome, { exitCode: 0, stdout: 'stored 3 bytes as b/k\n', stderr: '' })
   const write = node.requests[1]
-  assert.equal(write?.url, '/kv/b/k?w=2&ttl=0')
+  assert.equal(write?.url, '/kv/b/k?w=2&ttl=0&keepMeta=true')
   assert.equal(write?.body, 'new')
   assert.equal(write?.headers['causal-context'], 'c1')
 })
@@ -152,9 +152,9 @@ test('get, put and delete accept both quorums and send the relevant one', async 
   assert.deepEqual(asked, [
     'GET /kv/b/k?r=all',
     'GET /kv/b/k?r=all',
-    'PUT /kv/b/k?w=1&ttl=0',
+    'PUT /kv/b/k?r=all&w=1&ttl=0&keepMeta=true',
     'GET /kv/b/k?r=all',
-    'DELETE /kv/b/k?w=1'
+    'DELETE /kv/b/k?r=all&w=1'
   ])
 })
 
