@@ -21,6 +21,7 @@ export interface Draft extends DraftFields {
   readonly name: KeyAddress
   /** The value to start from, or null for a new key. */
   readonly basedOn: Sibling | null
+  readonly bucketType: NewValue['bucketType']
   /** The versions of the key when the edit began. */
   readonly versions: string
   /** The fields when the edit began. */
@@ -47,7 +48,12 @@ export function isSameKey(a: KeyAddress, b: KeyAddress): boolean {
   return a.bucket === b.bucket && a.key === b.key
 }
 
-export function startDraft(name: KeyAddress, content: KeyContent, basedOn: Sibling | null): void {
+export function startDraft(
+  name: KeyAddress,
+  bucketType: Draft['bucketType'],
+  content: KeyContent,
+  basedOn: Sibling | null
+): void {
   const text = basedOn === null ? '' : textOfBytes(basedOn.value)
   const edited = text === null ? null : editedTextOf(text)
   const contentType = basedOn?.contentType ?? 'text/plain; charset=utf-8'
@@ -55,6 +61,7 @@ export function startDraft(name: KeyAddress, content: KeyContent, basedOn: Sibli
   const draft = {
     name,
     basedOn,
+    bucketType,
     versions: versionsOf(content),
     original,
     edited,
@@ -84,16 +91,15 @@ export function isOvertaken(draft: Draft, content: KeyContent): boolean {
   return draft.versions !== versionsOf(content)
 }
 
-export async function newValueOf({
-  edited,
-  file,
-  contentType,
-  basedOn,
-  original
-}: Draft): Promise<NewValue> {
-  if (file !== null) return { body: new Uint8Array(await file.arrayBuffer()), contentType, basedOn }
+export async function newValueOf(draft: Draft, content: KeyContent): Promise<NewValue> {
+  const { edited, file, contentType, basedOn, bucketType, original } = draft
+  // Another client may have changed the content type, which stays unless the user has entered one.
+  const isKept =
+    contentType === original.contentType && basedOn !== null && isOvertaken(draft, content)
+  const rest = { contentType: isKept ? undefined : contentType, basedOn, bucketType }
+  if (file !== null) return { body: new Uint8Array(await file.arrayBuffer()), ...rest }
   const isUntouched = edited === null || edited.text === original.edited?.text
-  return { body: isUntouched ? (basedOn?.value ?? '') : storedTextOf(edited), contentType, basedOn }
+  return { body: isUntouched ? (basedOn?.value ?? '') : storedTextOf(edited), ...rest }
 }
 
 function versionsOf({ values }: KeyContent): string {

@@ -21,7 +21,12 @@ import {
   useDrafts
 } from './drafts.ts'
 import { KeyReplicas, repairOutcomeOf } from './key-replicas.tsx'
-import { deleteSeenValues, replaceSeenValues, requestKeyRepair } from './key-requests.ts'
+import {
+  deleteSeenValues,
+  keepSibling,
+  replaceSeenValues,
+  requestKeyRepair
+} from './key-requests.ts'
 import type { KeyController, ShownKey } from './use-open-key.ts'
 import { ValueEditor } from './value-editor.tsx'
 import { ValueView } from './value-view.tsx'
@@ -170,16 +175,16 @@ function KeyState({ shown }: { shown: ShownKey }) {
 function useStartEditing(shown: ShownKey | null): (basedOn: Sibling | null) => void {
   const { confirm } = useDialogs()
   return (basedOn) => {
-    if (!shown?.content) return
-    const { name, content } = shown
+    if (!shown?.content || !shown.bucket) return
+    const { name, bucket, content } = shown
     const draft = draftOf(name)
-    if (draft === null || !isChanged(draft)) return startDraft(name, content, basedOn)
+    if (draft === null || !isChanged(draft)) return startDraft(name, bucket.type, content, basedOn)
     confirm({
       title: 'Discard your edit?',
       text: `Your edit of ${printableAddress(name)} is not saved. The editor starts again without it.`,
       action: 'Discard it',
       async run() {
-        startDraft(name, content, basedOn)
+        startDraft(name, bucket.type, content, basedOn)
         return 'The edit is discarded.'
       }
     })
@@ -196,8 +201,7 @@ function KeyValues({ openKey: { shown, reread } }: { openKey: KeyController }) {
     text: 'It replaces all the siblings that are shown. The others are lost.',
     action: 'Keep it',
     async run() {
-      const value = { body: sibling.value, contentType: sibling.contentType, basedOn: sibling }
-      await replaceSeenValues(name, content, value)
+      await keepSibling(name, content, sibling)
       const after = await reread()
       if (after === null) return `The sibling is kept, but ${unreadClause}.`
       const others = after.values.length - 1
@@ -247,7 +251,7 @@ function KeyEditor({ shown, reread, onClosed }: KeyEditorProps) {
     if (content === undefined)
       throw new Error('Nothing was saved, because the key has not been read yet.')
     try {
-      await replaceSeenValues(name, content, await newValueOf(draft))
+      await replaceSeenValues(name, content, await newValueOf(draft, content))
     } catch (thrown) {
       // The next attempt needs the new revision of a consistent key, and the user needs to see its value.
       if (thrown instanceof AnnealClientError && thrown.status === 412) {

@@ -3,9 +3,15 @@
  * so it never replaces a value that the user has not seen, except for a put in an `lww` bucket.
  */
 
+import { editOf } from '../../../client/edit.ts'
 import type { KeyStatus } from '../../../client/gen/admin-types.ts'
 import { segment } from '../../../client/requests.ts'
-import type { BatchOperation, BatchResult, Sibling } from '../../../client/types.ts'
+import type {
+  BatchOperation,
+  BatchResult,
+  BucketProperties,
+  Sibling
+} from '../../../client/types.ts'
 import { callNode, nodeClient } from '../api/call-node.ts'
 
 export interface KeyAddress {
@@ -25,8 +31,11 @@ export interface KeyContent {
 
 export interface NewValue {
   readonly body: Uint8Array | string
-  readonly contentType: string
-  /** The value whose metadata and expiry are kept. */
+  /** Without one, the key keeps its own. */
+  readonly contentType: string | undefined
+  /** The type that the bucket had when the user began. After a drop, a write would create a bucket of the default type. */
+  readonly bucketType: BucketProperties['type']
+  /** The value whose expiry and metadata apply if the key has none any more. */
   readonly basedOn: Sibling | null
 }
 
@@ -46,18 +55,34 @@ export async function fetchKeyContent({ bucket, key }: KeyAddress): Promise<KeyC
   }
 }
 
+/** The key keeps the expiry and the metadata that it has when the write arrives. */
 export async function replaceSeenValues(
   { bucket, key }: KeyAddress,
   seen: KeyContent,
-  { body, contentType, basedOn }: NewValue
+  { body, contentType, bucketType, basedOn }: NewValue
 ): Promise<void> {
   const [current] = seen.values
   const condition = current ? { ifMatch: current.etag } : { ifNoneMatch: '*' }
   await nodeClient().put(bucket, key, body, {
-    contentType,
-    context: seen.context || null,
-    ...(seen.isConsistent && condition),
-    ...(basedOn && { meta: basedOn.meta, ttlSeconds: remainingTtl(basedOn) })
+    ...editOf(current || !basedOn ? seen.values : [basedOn], { contentType }, {}),
+    keepTtl: current !== undefined,
+    keepMeta: current !== undefined,
+    bucketType,
+    ...(seen.isConsistent ? condition : { context: seen.context || null })
+  })
+}
+
+/** Replaces the siblings that were seen by one of them, with its own expiry and metadata. */
+export async function keepSibling(
+  { bucket, key }: KeyAddress,
+  { context }: KeyContent,
+  kept: Sibling
+): Promise<void> {
+  await nodeClient().put(bucket, key, kept.value, {
+    ...editOf([kept], {}, {}),
+    sibling: kept.etag,
+    bucketType: 'siblings',
+    context
   })
 }
 
@@ -67,16 +92,6 @@ export async function deleteSeenValues(
 ): Promise<void> {
   const condition = seen.isConsistent ? { ifMatch: seen.values[0]?.etag } : { onlySeen: true }
   await runInBatch({ op: 'delete', bucket, key, context: seen.context, ...condition })
-}
-
-/** Returns the seconds until a value expires, or 0 if it never does. Throws if it has expired, because the new value would vanish at once. */
-function remainingTtl({ expires }: Sibling): number {
-  if (!expires) return 0
-  const seconds = Math.ceil((Date.parse(expires) - Date.now()) / 1000)
-  if (seconds > 0) return seconds
-  throw new Error(
-    'Nothing was saved, because the value has expired. Open the key again, and write a new value.'
-  )
 }
 
 /** A batch can address every key, also one that a URL cannot. An absent key and a failed condition are no errors. */

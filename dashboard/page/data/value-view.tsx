@@ -8,6 +8,7 @@ import { useMemo, useState } from 'preact/hooks'
 import { parseObject } from '../../../client/client-error.ts'
 import type { Sibling } from '../../../client/types.ts'
 import { toBase64 } from '../../../client/values.ts'
+import { collectionTypeOf, parseCollection } from '../../../core/collection-json.ts'
 import { showSize } from '../../../core/wording.ts'
 import { DataTable, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
@@ -28,12 +29,11 @@ const hexBytesShown = 2048
 const hexBytesPerLine = 8
 const indentDepthMax = 20
 
-/** The collections of Redis, by their content types. */
-const collections = new Map([
-  ['application/vnd.anneal.hash+json', { label: 'Hash', head: ['Field', 'Value'] }],
-  ['application/vnd.anneal.set+json', { label: 'Set', head: ['Member'] }],
-  ['application/vnd.anneal.sorted-set+json', { label: 'Sorted set', head: ['Member', 'Score'] }]
-])
+const collectionTables = {
+  hash: { label: 'Hash', head: ['Field', 'Value'] },
+  set: { label: 'Set', head: ['Member'] },
+  zset: { label: 'Sorted set', head: ['Member', 'Score'] }
+}
 
 /** The types of images, by the start of their base64. */
 const imageSignatures = { iVBORw0KGg: 'image/png', '/9j/': 'image/jpeg', R0lGOD: 'image/gif' }
@@ -89,11 +89,10 @@ function formsOf({ value: bytes, contentType }: Sibling): ValueForm[] {
 
 /** Returns null unless the value is a well-formed collection of Redis. */
 function collectionForm(contentType: string, bytes: Uint8Array): ValueForm | null {
-  const collection = collections.get(contentType)
-  if (collection === undefined) return null
-  const items = parseObject(new TextDecoder().decode(bytes))
-  if (!Array.isArray(items)) return null
-  const { label, head } = collection
+  const type = collectionTypeOf(contentType)
+  const items = type && parseCollection(type, bytes)
+  if (!type || !items) return null
+  const { label, head } = collectionTables[type]
   const cellOf = (part: unknown) => {
     const text = typeof part === 'string' ? part : JSON.stringify(part)
     const start = printableName(text.slice(0, cellCharactersShown))
@@ -101,9 +100,7 @@ function collectionForm(contentType: string, bytes: Uint8Array): ValueForm | nul
   }
   try {
     // An item of a set is its member. An item of any other collection is a pair.
-    const rows = items
-      .slice(0, membersShown)
-      .map((item) => [item].flat().slice(0, head.length).map(cellOf))
+    const rows = items.slice(0, membersShown).map((item) => [item].flat().map(cellOf))
     const content = (
       <>
         <DataTable head={head}>
