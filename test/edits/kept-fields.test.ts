@@ -16,8 +16,8 @@ const copyOf = (value) => JSON.parse(JSON.stringify(value))
 const strip = (value) =>
   JSON.parse(JSON.stringify(value, (name, part) => (name.startsWith('new') ? undefined : part)))
 
-test('an edit that changes nothing gives the stored value back', () => {
-  fc.assert(
+test('an edit that changes nothing gives the stored value back', async () => {
+  await fc.assert(
     fc.property(json.map(copyOf), (stored) => {
       const shown = strip(stored)
       assert.deepEqual(withUntouchedParts(copyOf(shown), [{ stored, shown }]), stored)
@@ -25,8 +25,8 @@ test('an edit that changes nothing gives the stored value back', () => {
   )
 })
 
-test('the application reads what it has written, whatever an edit puts back', () => {
-  fc.assert(
+test('the application reads what it has written, whatever an edit puts back', async () => {
+  await fc.assert(
     fc.property(fc.array(json.map(copyOf)), json.map(strip), (siblings, next) => {
       const olds = siblings.map((stored) => ({ stored, shown: strip(stored) }))
       try {
