@@ -15,7 +15,7 @@ import {
 } from '../process/directory-protections.ts'
 import type { Node } from './node.ts'
 
-type SecuredNode = Pick<Node, 'id' | 'config' | 'cluster' | 'lifecycle' | 'clock' | 'log'>
+type SecuredNode = Pick<Node, 'id' | 'config' | 'cluster' | 'peers' | 'lifecycle' | 'clock' | 'log'>
 
 /**
  * Call it before the node listens. The protections are recorded only when the node first serves data, so that settings with
@@ -51,10 +51,13 @@ function gossipNeed({ id, cluster }: SecuredNode, needsTokens: boolean): void {
  * does. A member that has served goes on if others begin to need tokens, because a rolling restart secures a cluster that way.
  */
 function closeIfClusterNeedsTokens(node: SecuredNode): () => Openness {
-  const { id, config, cluster, lifecycle, clock, log } = node
+  const { id, config, cluster, peers, lifecycle, clock, log } = node
   const startedMs = clock.now()
   let state: 'entering' | 'open' | 'closed' = cluster.standing.isWhole ? 'open' : 'entering'
   const isDemanded = () => {
+    // The initial members of a cluster have no records yet when they begin to serve.
+    const others = state === 'entering' ? cluster.others.filter(isPresent) : []
+    if (others.some((member) => peers.needsTokens(member.id))) return true
     if (cluster.featureLevel < accessRecordsLevel) return hasTokenOfSecuredNode(cluster, startedMs)
     return state === 'entering'
       ? anyMemberNeedsTokens(cluster)
@@ -68,6 +71,7 @@ function closeIfClusterNeedsTokens(node: SecuredNode): () => Openness {
     const mayClose = state === 'entering' || cluster.featureLevel >= accessRecordsLevel
     if (state === 'closed' || !mayClose || !isDemanded()) return
     state = 'closed'
+    lifecycle.lacksRootToken = true
     log.error(
       {},
       'the cluster needs tokens: this node serves no client without http.auth.rootTokenFile'

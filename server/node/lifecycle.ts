@@ -46,6 +46,8 @@ export class Lifecycle {
   readonly #startedMs: number
   /** The unfinished writes and commands that peers have forwarded to this node. */
   readonly #forwarded = new Set<Promise<unknown>>()
+  /** The node has no root token in a cluster that needs tokens, so it serves its peers but no client. */
+  lacksRootToken = false
   /** During a change of the secret, the partitions whose trees have not been rebuilt since the start. */
   #recounting: readonly number[]
   #isStopping = false

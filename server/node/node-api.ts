@@ -144,7 +144,9 @@ function bucketsOf(node: Node): BucketsApi {
 }
 
 /** A slow node asks for no requests only while the others can do without it. Otherwise the load balancer could be left with none. */
-function quorumChecksOf({ id, cluster, health, requests }: Node): HealthCheck[] {
+function quorumChecksOf({ id, cluster, health, requests, lifecycle }: Node): HealthCheck[] {
+  if (lifecycle.lacksRootToken)
+    return [{ name: 'tokens', ok: false, detail: 'this node lacks the root token of its cluster' }]
   void health.checkIdleDisk()
   const isMember = cluster.self !== undefined && isPresent(cluster.self)
   const ok = isMember && requests.servesMostPartitions(health.isOperational)

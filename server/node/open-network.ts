@@ -186,6 +186,7 @@ function openPeers(
     release: ports.release,
     process: random.bytes(processIdBytes),
     peerAddress,
+    needsTokens: config.http.auth.rootTokenFile !== null,
     replicas: describeReplication(replicationOf(config.replication))
   }
   return new Peers(

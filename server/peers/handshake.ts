@@ -64,7 +64,7 @@ export type SelfDescription = Pick<
   | 'release'
   | 'process'
   | 'peerAddress'
->
+> & { readonly needsTokens?: boolean }
 
 export interface HandshakeOptions {
   readonly self: SelfDescription

@@ -261,6 +261,11 @@ export class Peers {
       : 0
   }
 
+  /** Whether a linked peer has said in its greeting that it has a root token. */
+  needsTokens(id: string): boolean {
+    return this.#linked.get(id)?.small.peer?.needsTokens === true
+  }
+
   /** A lower bound on the peer's monotonic clock; 0 without a link. */
   clockOf(id: string): number {
     return this.#linked.get(id)?.clock.at(this.#nowMs) ?? 0

@@ -6,7 +6,10 @@ import { adminRoute } from './admin-route.ts'
 
 const answer = jsonResponse(
   'What the status now shows',
-  Type.Object({ aboutToStop: yesOrNo('Whether the stop is announced') })
+  Type.Object(
+    { aboutToStop: yesOrNo('Whether the stop is announced') },
+    { title: 'StopAnnouncement' }
+  )
 )
 const announce = adminRoute('Announce for a minute that this node is about to stop', answer)
 const withdraw = adminRoute('Withdraw the announcement of a stop', answer)

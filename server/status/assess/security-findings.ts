@@ -67,8 +67,8 @@ function transitions(liveness: Liveness): Finding[] {
     ],
     [
       ({ needsTokens }) => hasTokens && !needsTokens,
-      'any client can read, write and create tokens on',
-      'give all nodes http.auth.rootTokenFile, then check `anneal token list`'
+      'the root token is missing on',
+      'such a node lets any client read, write and create tokens, unless it has entered the cluster since and serves none. Give all nodes http.auth.rootTokenFile, then check `anneal token list`'
     ],
     [
       ({ isChangingSecret }) => isChangingSecret,

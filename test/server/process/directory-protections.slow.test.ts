@@ -105,6 +105,7 @@ async function startWiped(node: ServerProcess): Promise<void> {
 }
 
 async function assertClosed(node: ServerProcess): Promise<void> {
+  assert.equal((await fetch(`${node.url}/readyz?quorum`)).status, 503)
   for (const path of ['/kv/b/k', '/admin/keys/b/k', '/metrics']) {
     const answer = await fetch(`${node.url}${path}`)
     assert.equal(answer.status, 503, path)
@@ -134,10 +135,18 @@ test('a member that has lost its disk and its root token serves no client, until
   assert.equal(await (await fetch(`${wiped.url}/kv/b/k`)).text(), 'secret')
 })
 
-test('at the last feature level, a created token shows that the cluster needs tokens', async (t) => {
+test('an initial member that has never had the root token serves no client', async (t) => {
+  const { tokens } = await plannedNode(t)
+  const cluster = await ClusterProcess.plan({ nodes: 3, partitions: 8, servesRedis: true })
+  t.after(() => cluster.stop())
+  await Promise.all(cluster.nodes.map((node) => node.start(node.id === 'n1' ? [] : tokens)))
+  await new AnnealClient({ nodes: [cluster.node(2).url], token: rootToken }).put('b', 'k', 'secret')
+  await assertClosed(cluster.node(1))
+})
+
+test('at the last feature level, the greetings show that the cluster needs tokens', async (t) => {
   const { cluster, client } = await securedCluster(t, ['cluster.maxFeatureLevel=4'])
   await assert.rejects(client.createToken('prometheus', { role: 'metrics' }), /feature level 5/)
-  await client.createToken('application', {})
   await startWiped(cluster.node(3))
   await assertClosed(cluster.node(3))
 })

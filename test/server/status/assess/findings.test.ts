@@ -62,7 +62,7 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
     'an open node among nodes with tokens',
     [{ facts: { needsTokens: true } }, {}, { facts: { needsTokens: true } }],
     'healthy',
-    /any client can read, write and create tokens on n2$/
+    /the root token is missing on n2$/
   ],
   ['a dead node', [{}, {}, down], 'degraded', /^problem reachability n3 is down$/],
   ['a doubted node', [{}, { facts: { down: ['n1'] } }, {}], 'degraded', /n2 cannot reach n1$/],

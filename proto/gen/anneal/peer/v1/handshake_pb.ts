@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/handshake.proto.
  */
 export const file_anneal_peer_v1_handshake: GenFile = /*@__PURE__*/
-  fileDesc("Ch5hbm5lYWwvcGVlci92MS9oYW5kc2hha2UucHJvdG8SDmFubmVhbC5wZWVyLnYxIukBCglIYW5kc2hha2USJgoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsb0gAEioKB3dlbGNvbWUYAiABKAsyFy5hbm5lYWwucGVlci52MS5XZWxjb21lSAASJgoFcHJvb2YYAyABKAsyFS5hbm5lYWwucGVlci52MS5Qcm9vZkgAEiwKCGFjY2VwdGVkGAQgASgLMhguYW5uZWFsLnBlZXIudjEuQWNjZXB0ZWRIABIqCgdyZWZ1c2VkGAUgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVmdXNlZEgAQgYKBHN0ZXAi6gIKBUhlbGxvEhgKEHByb3RvY29sX3ZlcnNpb24YASABKA0SFAoMY2x1c3Rlcl9uYW1lGAIgASgJEhIKCnBhcnRpdGlvbnMYAyABKA0SDwoHbm9kZV9pZBgEIAEoCRIPCgdyZWxlYXNlGAUgASgJEg0KBW5vbmNlGAYgASgMEg8KB3Byb2Nlc3MYByABKAwSEAoIcmVwbGljYXMYCCABKAkSEgoKY2x1c3Rlcl9pZBgLIAEoCRIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFQoNZmVhdHVyZV9sZXZlbBgPIAEoDRIZChFmZWF0dXJlX2xldmVsX21heBgQIAEoDRIPCgdpc19idWxrGBEgASgIEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMEhYKDmRpYWxlZF9hZGRyZXNzGD4gASgJSgQIPRA+SgQIPxBAUhFmZWF0dXJlX2xldmVsX21pbiI+CgdXZWxjb21lEiQKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG8SDQoFcHJvb2YYAiABKAwiFgoFUHJvb2YSDQoFcHJvb2YYASABKAwiHAoIQWNjZXB0ZWQSEAoIY2xvY2tfbXMYASABKAEiJwoHUmVmdXNlZBIMCgRjb2RlGAEgASgJEg4KBmRldGFpbBgCIAEoCTJRCg5BdXRoZW50aWNhdGlvbhI/CgVTaGFrZRIZLmFubmVhbC5wZWVyLnYxLkhhbmRzaGFrZRoZLmFubmVhbC5wZWVyLnYxLkhhbmRzaGFrZSgBYgZwcm90bzM");
+  fileDesc("Ch5hbm5lYWwvcGVlci92MS9oYW5kc2hha2UucHJvdG8SDmFubmVhbC5wZWVyLnYxIukBCglIYW5kc2hha2USJgoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsb0gAEioKB3dlbGNvbWUYAiABKAsyFy5hbm5lYWwucGVlci52MS5XZWxjb21lSAASJgoFcHJvb2YYAyABKAsyFS5hbm5lYWwucGVlci52MS5Qcm9vZkgAEiwKCGFjY2VwdGVkGAQgASgLMhguYW5uZWFsLnBlZXIudjEuQWNjZXB0ZWRIABIqCgdyZWZ1c2VkGAUgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVmdXNlZEgAQgYKBHN0ZXAigAMKBUhlbGxvEhgKEHByb3RvY29sX3ZlcnNpb24YASABKA0SFAoMY2x1c3Rlcl9uYW1lGAIgASgJEhIKCnBhcnRpdGlvbnMYAyABKA0SDwoHbm9kZV9pZBgEIAEoCRIPCgdyZWxlYXNlGAUgASgJEg0KBW5vbmNlGAYgASgMEg8KB3Byb2Nlc3MYByABKAwSEAoIcmVwbGljYXMYCCABKAkSEgoKY2x1c3Rlcl9pZBgLIAEoCRIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFQoNZmVhdHVyZV9sZXZlbBgPIAEoDRIZChFmZWF0dXJlX2xldmVsX21heBgQIAEoDRIPCgdpc19idWxrGBEgASgIEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMEhYKDmRpYWxlZF9hZGRyZXNzGD4gASgJEhQKDG5lZWRzX3Rva2VucxhAIAEoCEoECD0QPkoECD8QQFIRZmVhdHVyZV9sZXZlbF9taW4iPgoHV2VsY29tZRIkCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvEg0KBXByb29mGAIgASgMIhYKBVByb29mEg0KBXByb29mGAEgASgMIhwKCEFjY2VwdGVkEhAKCGNsb2NrX21zGAEgASgBIicKB1JlZnVzZWQSDAoEY29kZRgBIAEoCRIOCgZkZXRhaWwYAiABKAkyUQoOQXV0aGVudGljYXRpb24SPwoFU2hha2USGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2UaGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2UoAWIGcHJvdG8z");
 
 /**
  * The steps are Hello, Welcome, Proof, Accepted; or Refused at any step, from either side. Each has at most 16 KiB.
@@ -63,7 +63,7 @@ export const HandshakeSchema: GenMessage<Handshake> = /*@__PURE__*/
 
 /**
  * Each side proves that it knows the secret by a hash over both encoded Hellos. New fields must therefore have higher
- * numbers, and no field that the last release sends may be removed. Both proofs also cover the channel binding of TLS (RFC 9266), which is empty
+ * numbers, and only the last field of the last release may be removed. Both proofs also cover the channel binding of TLS (RFC 9266), which is empty
  * without TLS.
  *
  * @generated from message anneal.peer.v1.Hello
@@ -175,6 +175,13 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
    * @generated from field: string dialed_address = 62;
    */
   dialedAddress: string;
+
+  /**
+   * The sender has a root token.
+   *
+   * @generated from field: bool needs_tokens = 64;
+   */
+  needsTokens: boolean;
 };
 
 /**
