@@ -31,6 +31,17 @@ export function parseAsStored(text: string): unknown {
   )
 }
 
+/** Like `JSON.stringify`, and writes a bigint as its digits. A replacer is slow, so it is the second attempt. */
+export function stringifyExactly(value: unknown): string {
+  try {
+    return JSON.stringify(value)
+  } catch {
+    return JSON.stringify(value, (_name, part) =>
+      typeof part === 'bigint' ? json.rawJSON(String(part)) : part
+    )
+  }
+}
+
 /** Whether `parseAsStored` has made this object for a number. */
 export function isStoredNumber(value: unknown): boolean {
   return json.isRawJSON(value)

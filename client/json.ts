@@ -13,7 +13,7 @@ export function lossIn(
   parents: readonly object[] = []
 ): string | null {
   if (value === null || typeof value === 'string' || typeof value === 'boolean') return null
-  if (Number.isFinite(value)) return null
+  if (Number.isFinite(value) || (typeof value === 'bigint' && value === revived)) return null
   if (typeof value !== 'object') return `${path} is ${kindOf(value)}`
   if (parents.includes(value)) return `${path} contains itself`
   const prototype = Object.getPrototypeOf(value)

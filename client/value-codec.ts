@@ -2,7 +2,7 @@
 
 import { AnnealClientError, hasCode } from './client-error.ts'
 import { oldestFirst } from './edit.ts'
-import { parseAsStored, parseExactly } from './exact-json.ts'
+import { parseAsStored, parseExactly, stringifyExactly } from './exact-json.ts'
 import { jsonAdvice, lossIn } from './json.ts'
 import { hasHiddenFields, type OldPart, withUntouchedParts } from './kept-fields.ts'
 import type { Sibling } from './types.ts'
@@ -46,7 +46,7 @@ export class ValueCodec<T> {
     const loss = lossIn(value, 'value')
     if (loss !== null && !(await this.#isRestored(key, value)))
       throw this.invalid(key, `cannot be written, because ${loss}: ${jsonAdvice}`)
-    const text = JSON.stringify(value)
+    const text = stringifyExactly(value)
     if (this.#schema === undefined) return text
     // Each update passes the value through the schema again.
     const once = await this.#shown(key, text)
@@ -63,15 +63,20 @@ export class ValueCodec<T> {
     const olds = found.flat()
     if (olds.length === 0) return text
     try {
-      const whole = JSON.stringify(withUntouchedParts(JSON.parse(text), olds))
+      const whole = JSON.stringify(withUntouchedParts(parseAsStored(text), olds))
       // A schema that renames a field or sorts an array may make another value of what is kept.
       if (whole === text || (await this.#shown(key, whole)) === (await this.#shown(key, text)))
         return whole
     } catch (thrown) {
-      if (!(thrown instanceof RangeError || hasCode(thrown, 'invalid_value'))) throw thrown
+      if (thrown instanceof RangeError) throw this.#unclearEdit(key)
+      if (!hasCode(thrown, 'invalid_value')) throw thrown
     }
-    if (!olds.some(hasHiddenFields)) return text
-    throw this.invalid(
+    if (olds.some(hasHiddenFields)) throw this.#unclearEdit(key)
+    return text
+  }
+
+  #unclearEdit(key: string): AnnealClientError {
+    return this.invalid(
       key,
       'has fields that the schema strips, and this edit cannot tell where they belong, so nothing was written: let the schema keep unknown fields, or replace the whole value on purpose'
     )
@@ -100,7 +105,7 @@ export class ValueCodec<T> {
 
   /** Returns the JSON of the value that a read would give to the application. */
   async #shown(key: string, json: string | Uint8Array): Promise<string> {
-    return JSON.stringify(await this.decode(key, json))
+    return stringifyExactly(await this.decode(key, json))
   }
 
   /** Returns nothing for a value that the handle shows whole, and for one that it cannot show. */
@@ -108,15 +113,15 @@ export class ValueCodec<T> {
     const shown = await this.#shown(key, value).catch(() => undefined)
     if (shown === undefined) return []
     const text = utf8.decode(value)
-    return shown === text ? [] : [{ stored: parseAsStored(text), shown: JSON.parse(shown) }]
+    return shown === text ? [] : [{ stored: parseAsStored(text), shown: parseAsStored(shown) }]
   }
 
   /** Whether the schema makes the value from its JSON again, as one that turns a string into a Date does. */
   async #isRestored(key: string, value: T): Promise<boolean> {
     try {
-      return lossIn(value, 'value', await this.decode(key, JSON.stringify(value))) === null
+      return lossIn(value, 'value', await this.decode(key, stringifyExactly(value))) === null
     } catch {
-      // The value has a bigint or a cycle, or its JSON fails the schema.
+      // The value has a cycle, or its JSON fails the schema.
       return false
     }
   }

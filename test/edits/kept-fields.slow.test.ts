@@ -13,9 +13,14 @@ const invalid = { code: 'invalid_value' }
 const schemaOf = (convert): StandardSchema<object> => ({
   '~standard': { validate: (json) => ({ value: convert(json) }) }
 })
-/** Strips every field whose name begins with `new`, at any depth. */
+/** Strips every field whose name begins with `new`, and every item `new`, at any depth. */
 const strip = (json) =>
-  JSON.parse(JSON.stringify(json, (name, part) => (name.startsWith('new') ? undefined : part)))
+  JSON.parse(
+    JSON.stringify(json, (name, part) => {
+      if (name.startsWith('new')) return undefined
+      return Array.isArray(part) ? part.filter((item) => item !== 'new') : part
+    })
+  )
 
 async function textOf(key: string, bucket = 'orders') {
   const read = await client.get(bucket, key)
@@ -34,7 +39,18 @@ const cases = [
   ['[{"a":1,"new":1},{"a":2,"new":2}]', [{ a: 2 }], '[{"a":2,"new":2}]'],
   ['[{"a":1,"new":1},{"a":1,"new":2}]', [{ a: 1 }, { a: 1 }], '[{"a":1,"new":1},{"a":1,"new":2}]'],
   ['[{"a":1},{"a":2,"new":2}]', [{ a: 3 }, { a: 2 }], '[{"a":3},{"a":2,"new":2}]'],
-  ['[{"a":1,"new":1}]', [{ a: 2 }], null]
+  ['[{"a":1,"new":1}]', [{ a: 2 }], null],
+  ['[{"a":1,"new":1},{"a":1,"new":2}]', [{ a: 1 }], null],
+  ['[{"a":1,"new":1},{"a":1,"new":1}]', [{ a: 1 }], '[{"a":1,"new":1}]'],
+  ['{"a":1,"b":["x","new"]}', { a: 2, b: ['x'] }, '{"a":2,"b":["x","new"]}'],
+  ['{"b":["x","new"]}', { b: ['x', 'y'] }, null],
+  ['{"a":{"i":1,"new":1},"b":{"i":2,"new":2}}', { a: { i: 2 }, b: { i: 1 } }, null],
+  ['{"a":[{"i":1,"new":1}],"b":[]}', { a: [], b: [{ i: 1 }] }, null],
+  [
+    '{"a":{"i":1,"new":1},"b":{"i":2,"new":2}}',
+    { a: { i: 2 }, b: { i: 2 } },
+    '{"a":{"i":2,"new":1},"b":{"i":2,"new":2}}'
+  ]
 ] as const
 
 test('an edit keeps the fields that the schema strips, or is refused', async () => {
@@ -47,7 +63,25 @@ test('an edit keeps the fields that the schema strips, or is refused', async () 
   }
 })
 
-test('so does an edit in Python', { skip }, () => {
+test('a schema that keeps unknown fields keeps their large integers', async () => {
+  await client.put('orders', 'k', '{"n": 1, "id": 9007199254740993}')
+  const orders = client.consistentBucket('orders', { schema: schemaOf((json) => json) })
+  await orders.update('k', (old) => ({ ...old, n: 2 }))
+  assert.equal(await textOf('k'), '{"n":2,"id":9007199254740993}')
+})
+
+test('an integer that the schema rounds cannot move to another field', async () => {
+  await client.put('orders', 'k', '{"a":9007199254740993}')
+  const rounded = (json) =>
+    Object.fromEntries(Object.entries(json).map(([name, id]) => [name, Number(id)]))
+  const orders = client.consistentBucket('orders', { schema: schemaOf(rounded) })
+  await assert.rejects(
+    orders.update('k', (old) => ({ b: Object(old).a })),
+    invalid
+  )
+})
+
+test('an edit in Python keeps the fields that parse strips, or is refused', { skip }, () => {
   runScript('kept_fields.py', cluster.urls[0], JSON.stringify(cases))
 })
 

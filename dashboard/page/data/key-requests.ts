@@ -61,10 +61,12 @@ export async function replaceSeenValues(
   seen: KeyContent,
   { body, contentType, bucketType, basedOn }: NewValue
 ): Promise<void> {
-  const [current] = seen.values
+  // In `lww`, the write replaces a newer value too, whose content type must stay.
+  const { values } = bucketType === 'lww' ? await fetchKeyContent({ bucket, key }) : seen
+  const [current] = values
   const condition = current ? { ifMatch: current.etag } : { ifNoneMatch: '*' }
   await nodeClient().put(bucket, key, body, {
-    ...editOf(current || !basedOn ? seen.values : [basedOn], { contentType }, {}),
+    ...editOf(current || !basedOn ? values : [basedOn], { contentType }, {}),
     keepTtl: current !== undefined,
     keepMeta: current !== undefined,
     bucketType,

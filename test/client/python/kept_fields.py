@@ -11,7 +11,7 @@ client = Client([sys.argv[1]])
 def strip(data):
     if isinstance(data, dict):
         return {name: strip(part) for name, part in data.items() if not name.startswith("new")}
-    return [*map(strip, data)] if isinstance(data, list) else data
+    return [strip(item) for item in data if item != "new"] if isinstance(data, list) else data
 
 
 def is_refused(call, *args):

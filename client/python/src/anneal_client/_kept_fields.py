@@ -6,6 +6,7 @@ program may need those fields and digits.
 
 import json
 from collections import defaultdict
+from collections.abc import Iterator
 from decimal import Decimal
 from typing import Any, NamedTuple
 
@@ -20,26 +21,50 @@ class OldPart(NamedTuple):
 def with_untouched_parts(new: Any, olds: list[OldPart]) -> Any:
     """Returns `new` with the hidden fields and unchanged values of `olds`, which come with the oldest first.
 
-    Raises LookupError if an item of a list has hidden fields, and may have been changed.
+    Raises LookupError if the edit leaves open where a hidden part belongs.
     """
+    before = [part for old in olds for part in _parts_of(old, "")]
+    had = {(path, text) for path, text, _ in before}
+    has = {(path, text) for path, text, _ in _parts_of(OldPart(new, new), "")}
+    arrived = {text for _, text in has - had}
+    if any((path, text) not in has and text in arrived and has_hidden_fields(old) for path, text, old in before):
+        raise LookupError("a part with hidden fields has moved")
+    return _merged(new, olds)
+
+
+def _parts_of(old: OldPart, path: str) -> Iterator[tuple[str, str, OldPart]]:
+    """Yields a part and all parts within it, with their paths and JSON. All items of a list have one path."""
+    yield path, json.dumps(old.shown), old
+    for item in _items_of(old):
+        yield from _parts_of(item, f"{path}[]")
+    for name, part in _fields_of(old).items():
+        yield from _parts_of(part, path + json.dumps(name))
+
+
+def _merged(new: Any, olds: list[OldPart]) -> Any:
     if not olds:
         return new
     if isinstance(new, list):
-        return _with_untouched_items(new, [item for old in olds for item in _items_of(old)])
+        if not (shortened := [*filter(_has_hidden_items, olds)]):
+            return _with_untouched_items(new, [item for old in olds for item in _items_of(old)])
+        if json.dumps(shortened[-1].shown) == json.dumps(new):
+            return shortened[-1].stored
+        raise LookupError("a list has changed, and has items that `parse` strips")
     if not isinstance(new, dict):
         # `==` alone would take True for 1.
         same = [old.stored for old in olds if type(old.shown) is type(new) and old.shown == new]
         return same[-1] if same else new
     fields = [_fields_of(old) for old in olds]
     given = {
-        name: with_untouched_parts(part, [some[name] for some in fields if name in some])
+        name: _merged(part, [some[name] for some in fields if name in some])
         for name, part in new.items()
     }
     return given | {name: part for old in olds for name, part in _hidden_of(old).items() if name not in new}
 
 
 def has_hidden_fields(old: OldPart) -> bool:
-    return bool(_hidden_of(old)) or any(map(has_hidden_fields, [*_items_of(old), *_fields_of(old).values()]))
+    parts = [*_items_of(old), *_fields_of(old).values()]
+    return bool(_hidden_of(old)) or _has_hidden_items(old) or any(map(has_hidden_fields, parts))
 
 
 def exact_float(number: Decimal) -> float:
@@ -59,12 +84,19 @@ def _with_untouched_items(new: list[Any], olds: list[OldPart]) -> list[Any]:
     gone = {at: old for at, old in enumerate(olds) if json.dumps(old.shown) not in remaining}
     if remaining - by_json.keys() and any(map(has_hidden_fields, gone.values())):
         raise LookupError("an item of a list has changed, and has fields that `parse` strips")
+    unlike = {text for text, same in by_json.items() if any(old.stored != same[0].stored for old in same)}
     before = [by_json[text].pop() if by_json[text] else gone.get(at) for at, text in enumerate(texts)]
-    return [with_untouched_parts(item, [old] if old else []) for item, old in zip(new, before, strict=True)]
+    if any(by_json[text] for text in remaining & unlike):
+        raise LookupError("one of several items that look alike has been removed")
+    return [_merged(item, [old] if old else []) for item, old in zip(new, before, strict=True)]
+
+
+def _has_hidden_items(old: OldPart) -> bool:
+    return isinstance(old.stored, list) and isinstance(old.shown, list) and len(old.stored) > len(old.shown)
 
 
 def _items_of(old: OldPart) -> list[OldPart]:
-    """A `parse` that adds or removes items has rewritten the list on purpose."""
+    """If `parse` adds or removes items, nothing tells which are which."""
     if isinstance(old.stored, list) and isinstance(old.shown, list) and len(old.stored) == len(old.shown):
         return list(map(OldPart, old.stored, old.shown, strict=True))
     return []

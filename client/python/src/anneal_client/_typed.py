@@ -118,19 +118,22 @@ class Typed(Generic[V]):
                     olds.append(OldPart(json.loads(version.value, parse_float=Decimal), json.loads(shown)))
         if not olds:
             return data
+        problem = "it has fields that `parse` strips, and this edit cannot tell where they belong"
+        unclear = self._invalid(key, f"{problem}: let `parse` keep them, or replace the whole value on purpose")
         try:
             whole = json.dumps(with_untouched_parts(json.loads(data), olds), default=exact_float).encode()
             # A `parse` that renames a field or sorts a list may make another value of what is kept.
             if whole == data or self._shown(key, whole) == self._shown(key, data):
                 return whole
-        except LookupError, InvalidRequestError:
+        except LookupError as error:
+            raise unclear from error
+        except InvalidRequestError:
             pass
         except ValueError as error:
             raise self._invalid(key, error) from error
-        if not any(map(has_hidden_fields, olds)):
-            return data
-        problem = "it has fields that `parse` strips, and this edit cannot tell where they belong"
-        raise self._invalid(key, f"{problem}: let `parse` keep them, or replace the whole value on purpose")
+        if any(map(has_hidden_fields, olds)):
+            raise unclear
+        return data
 
     def returned(self, key: str, function: str, value: T) -> T:
         """Refuses the None of a function that has changed its argument, and returns nothing."""
