@@ -19,7 +19,7 @@ export function registerCompact(program: CliCommand): void {
   addCommand(program, 'compact', {
     summary: 'reclaim the disk space of deleted and overwritten rows now',
     details:
-      'Every node rewrites all its tables, which slows its requests. Nodes also do this by themselves, more slowly, for tables with many dead rows. The exit code is 1 if a compaction fails, and 3 if a member is down.',
+      'Every node rewrites all its tables, and the value files that have dead values, which slows its requests. Nodes also do this by themselves, more slowly, where much is dead. The exit code is 1 if a compaction fails, and 3 if a member is down.',
     examples: ['compact', 'compact --watch']
   })
     .option('--watch', 'show the progress until all nodes have finished')
@@ -39,8 +39,10 @@ export function registerCompact(program: CliCommand): void {
       await invocation.print(repliesDocument(replies, 'compaction'), (paint) => {
         const rows = replies.flatMap(({ member, answer }) => {
           if (answer === null) return []
-          const { liveBytes, deadBytes } = answer.storage
-          return [[member.id, answer.state, showSize(liveBytes), showSize(deadBytes)]]
+          const { liveBytes, deadBytes, fileDeadBytes = 0 } = answer.storage
+          return [
+            [member.id, answer.state, showSize(liveBytes), showSize(deadBytes + fileDeadBytes)]
+          ]
         })
         const advice = replies.some(isRunning)
           ? '`anneal compact --watch` shows the progress.\n'

@@ -8,6 +8,8 @@ export const latestFeatureLevel = 5
 export const oldestFeatureLevel = 4
 /** From this level on, a token may have the role `metrics`, and the nodes gossip whether they need tokens. */
 export const accessRecordsLevel = 5
+/** From this level on, a node keeps new large values in files beside LevelDB. */
+export const valueFilesLevel = 5
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
 export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {

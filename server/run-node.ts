@@ -9,7 +9,6 @@ import type { Log } from '../core/ports.ts'
 import { registerSecret } from '../core/redaction.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
 import { cleanSecret } from '../core/typed-text.ts'
-import type { OpenedDatabase } from '../storage/leveldb/batch-chain.ts'
 import type { DatabaseDirectory } from '../storage/leveldb/database-directory.ts'
 import { diskSizeOf } from '../storage/leveldb/files/disk-space.ts'
 import {
@@ -19,6 +18,7 @@ import {
 } from '../storage/leveldb/level-options.ts'
 import { runWithDatabase } from '../storage/leveldb/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
+import type { OpenedStorage } from '../storage/values/open-values.ts'
 import { featureLevelMaxOf } from './cluster/feature-level.ts'
 import { followReplication } from './cluster/follow-replication.ts'
 import { bufferSlabBytes, memoryBudget } from './config/memory-budget.ts'
@@ -155,7 +155,7 @@ export async function runNode(start: NodeStart, extraRoutes: ExtraRoutes): Promi
 /** Serves from one opened database. Resolves with null after a stop, or with the error for which it must be reopened. */
 async function serve(
   config: Config,
-  opened: OpenedDatabase,
+  opened: OpenedStorage,
   files: DatabaseDirectory,
   parts: ProcessParts,
   onServing: () => void
@@ -169,7 +169,7 @@ async function serve(
   const clonedFrom = await files.readClonedFrom()
   const node = await createNode({ ...portsOf(config, opened, parts, onFailure), clonedFrom })
   parts.settings.onReload = () => node.repair.governor.applyLimits()
-  followFeatureLevel(node, onFailure)
+  followFeatureLevel(node, opened.values, onFailure)
   if (files.isRefilling) node.founding.noteSetAside()
   const stopFollowing = followReplication(node.cluster, config.node.id, files, log)
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
@@ -240,12 +240,15 @@ function logServing(log: Log, { node, redis }: Config, http: string): void {
  */
 function followFeatureLevel(
   { cluster, config, log }: Pick<Node, 'cluster' | 'config' | 'log'>,
+  values: OpenedStorage['values'],
   onFailure: NodePorts['onFailure']
 ): void {
   const follow = () => {
     const level = cluster.featureLevel
-    markFeatureLevel(config.node.data, level).catch((error: unknown) =>
-      log.warn({ error }, 'cannot record the feature level in the data directory')
+    markFeatureLevel(config.node.data, level).then(
+      () => values.followFeatureLevel(level),
+      (error: unknown) =>
+        log.warn({ error }, 'cannot record the feature level in the data directory')
     )
     const problem = featureLevelProblem('this node', featureLevelMaxOf(config), level)
     if (problem !== null) onFailure(new AnnealError('internal', problem))
@@ -257,7 +260,7 @@ function followFeatureLevel(
 /** Returns the ports of a node that runs on the real machine. */
 function portsOf(
   config: Config,
-  opened: OpenedDatabase,
+  opened: OpenedStorage,
   parts: ProcessParts,
   onFailure: NodePorts['onFailure']
 ): NodePorts {
@@ -276,6 +279,7 @@ function portsOf(
     openTarget,
     sharedHttp: parts.supervisor?.assignment.advertiseSharedHttp ?? '',
     database: opened.database,
+    values: opened.values,
     isSalvaged: opened.isSalvaged,
     onFailure,
     transport: createGrpcTransport({ tls: parts.tls.peer }),

@@ -10,6 +10,7 @@ import { isStyled, onStopSignal, type Paint, painter } from '../common/terminal.
 import { fetchReport, isMember, type StatusReport } from './report.ts'
 import {
   groupTable,
+  largeValuesTable,
   memberTable,
   needsAttention,
   repairTable,
@@ -135,6 +136,7 @@ function detailSections(report: StatusReport, paint: Paint): string[] {
   return [
     groupTable(report),
     storageTable(report.members),
+    largeValuesTable(report.members),
     repairTable(report.members),
     speedTable(report.members),
     hotKeyTable(report.hotKeys),

@@ -68,6 +68,22 @@ export function storageTable(members: readonly NodeOverview[]): string {
   return rows.length === 0 ? '' : table(head, rows)
 }
 
+/** One line for each host, about its large values. Empty while no host has any. */
+export function largeValuesTable(members: readonly NodeOverview[]): string {
+  const hosts = linesByHost(members).flatMap(({ name, nodes }) => {
+    const stores = nodes.flatMap(({ storage }) => storage ?? [])
+    // A node of 0.9.0 sends none of these figures.
+    const total = (field: keyof (typeof stores)[number]) => sumOf(stores, (one) => one[field] ?? 0)
+    const [live, dead] = [total('fileLiveBytes'), total('fileDeadBytes')]
+    const hits = total('valueCacheHits')
+    const reads = hits + total('valueCacheMisses')
+    if (live + dead + reads === 0) return []
+    return [[printable(name), showSize(live), showSize(dead), `${hits} of ${reads} reads`]]
+  })
+  const head = ['large values', 'live in files', 'dead in files', 'from the cache']
+  return hosts.length === 0 ? '' : table(head, hosts)
+}
+
 /** One line for each host, with what anti-entropy has cost since its processes started. Empty while there is nothing to tell. */
 export function repairTable(members: readonly NodeOverview[]): string {
   const isBusy = ({ healing }: NodeOverview) =>

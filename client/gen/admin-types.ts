@@ -642,6 +642,22 @@ export interface StorageFigures {
    * Bytes written to disk for each byte stored, since the start of the node
    */
   readonly writeAmplification: number
+  /**
+   * The size of the current values in the value files, after compression
+   */
+  readonly fileLiveBytes: number
+  /**
+   * The size of the replaced and deleted values in the value files
+   */
+  readonly fileDeadBytes: number
+  /**
+   * The large values that were read from their cache since the start
+   */
+  readonly valueCacheHits: number
+  /**
+   * The large values that were read from the disk since the start
+   */
+  readonly valueCacheMisses: number
 }
 export interface ConfigReport {
   /**

@@ -43,7 +43,7 @@ export class CloneSource {
     if (refusal !== undefined) throw notReady(refusal)
     if (this.#rounds === roundsMax)
       throw new AnnealError('overloaded', `${id} is serving ${roundsMax} clones; try again later`)
-    const received = new Set(opening === this.#opening ? tables.split(',').map(Number) : [])
+    const received = new Set(opening === this.#opening ? tables.split(',') : [])
     const source = {
       opening: this.#opening,
       clusterId: cluster.id ?? '',

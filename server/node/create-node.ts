@@ -181,11 +181,11 @@ function coordinatorContextOf(parts: NodeParts): PaxosContext {
 /** Adds the tables that a scrape reads. */
 function exposeMetrics(node: Node, { isSalvaged }: NodePorts): void {
   const { metrics, config, cluster, peers, clock, replica, requests, repair } = node
-  const { store, disk, space, throttle, lifecycle } = node
+  const { lifecycle } = node
   metrics.labelHosts(config.node, (id) => sharedHostOf(cluster.members, id))
   const tables = [
     () => backupMetrics(node.backup, config.backup.intervalMs),
-    () => storageMetrics({ store, disk, space, throttle }),
+    () => storageMetrics(node),
     () => damageMetrics(repair.scrub, isSalvaged ? clock.now() - lifecycle.uptimeMs : null),
     () => peerMetrics(cluster, peers, requests.reads),
     () => speedMetrics(node.id, node.health, node.overview),

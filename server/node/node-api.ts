@@ -303,7 +303,7 @@ export function watermarkReportOf({
 }
 
 function storageOf(node: Node): StorageApi {
-  const { data, requests, trees, keeper, isReplica, reclaim, space, throttle } = node
+  const { data, requests, trees, keeper, isReplica, reclaim } = node
   const cloneSource = new CloneSource(node, (receiverId) => refusalToClone(node, receiverId))
   return {
     inspectKey: (bucket, name, asked) => inspectKey(node, data.checkKey(bucket, name), asked),
@@ -313,7 +313,7 @@ function storageOf(node: Node): StorageApi {
       return inspectKey(node, key, 'all')
     },
     trees: ({ verify }) => treesReport({ trees, keeper, isReplica }, verify),
-    compaction: () => ({ ...reclaim.requested, storage: storageReport({ space, throttle }) }),
+    compaction: () => ({ ...reclaim.requested, storage: storageReport(node) }),
     requestCompaction: () => reclaim.request(),
     cloneRound: (request) => cloneSource.round(request)
   }

@@ -4,6 +4,7 @@ import type { Boot, Clock, Log, RandomSource, Timers, Transport } from '../../co
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Tracer } from '../../core/trace.ts'
 import type { Database } from '../../storage/rows/database.ts'
+import type { ValueFiles } from '../../storage/values/value-files.ts'
 import type { Environment } from '../config/config-layers.ts'
 import type { Config } from '../config/schema.ts'
 import type { ChangeFunction } from '../paxos/command.ts'
@@ -24,6 +25,8 @@ export interface NodePorts {
   readonly random: RandomSource
   readonly transport: Transport
   readonly database: Database
+  /** The files in which `database` keeps its large values. */
+  readonly values: ValueFiles
   /** The database was salvaged, or has lost synced batches: any row may be missing or stale. */
   readonly isSalvaged: boolean
   /** The id of the cluster that the database was cloned from, if the node has not joined it yet. */

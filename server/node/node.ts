@@ -67,6 +67,7 @@ export async function startNode(node: Node): Promise<void> {
   node.overview.start()
   node.backup.schedule.start()
   node.reclaim.start()
+  node.mover.start()
   await founding.start()
   lifecycle.started.resolve()
 }
@@ -92,7 +93,7 @@ export async function stopNode(node: Node): Promise<void> {
   repair.ballots.catchUps.stop()
   node.overview.stop()
   // A backup may be waiting for the budget, which ends with repair.
-  const stopped = [node.backup.stop(), node.reclaim.stop()]
+  const stopped = [node.backup.stop(), node.reclaim.stop(), node.mover.stop()]
   disk.close()
   node.throttle.close()
   await Promise.all([repair.stop(), ...stopped])

@@ -4,6 +4,7 @@ import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
 import { targetOf } from '../../ring/ring.ts'
 import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
+import { Mover } from '../../storage/values/mover.ts'
 import { QuarantineAdmin } from '../admin/quarantine-admin.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import { isChangingSecret } from '../config/load-config.ts'
@@ -34,6 +35,7 @@ export interface Operations {
   readonly founding: Founding
   readonly lifecycle: Lifecycle
   readonly reclaim: SpaceReclaim
+  readonly mover: Mover
   readonly quarantine: QuarantineAdmin
   readonly overview: OverviewService
   readonly backup: NodeBackup
@@ -102,7 +104,7 @@ export function openOperations(needs: OperationsNeeds): Operations {
     store,
     disk
   })
-  const reclaim = openReclaim(needs)
+  const { reclaim, mover } = openReclaim(needs)
   const quarantine = openQuarantineAdmin(needs)
   const lifecycle = new Lifecycle({
     cluster,
@@ -128,21 +130,35 @@ export function openOperations(needs: OperationsNeeds): Operations {
     history,
     lifecycle
   })
-  return { founding, lifecycle, reclaim, quarantine, overview, backup }
+  return { founding, lifecycle, reclaim, mover, quarantine, overview, backup }
 }
 
-function openReclaim({ ports, storage, network, repair }: OperationsNeeds): SpaceReclaim {
-  return new SpaceReclaim({
+/** Opens the two jobs that give the space of dead rows and values back. */
+function openReclaim({
+  ports,
+  storage,
+  network,
+  repair
+}: OperationsNeeds): Pick<Operations, 'reclaim' | 'mover'> {
+  const { timers, log, database } = ports
+  const shared = {
     clock: network.clock,
-    timers: ports.timers,
-    log: ports.log,
-    levels: ports.database.levels,
-    store: storage.store,
-    throttle: storage.throttle,
+    timers,
+    log,
     disk: storage.disk,
-    counters: storage.space,
     budget: repair.governor.budget
+  }
+  const mover = new Mover({ ...shared, values: storage.values })
+  const { store, throttle, space: counters } = storage
+  const reclaim = new SpaceReclaim({
+    ...shared,
+    levels: database.levels,
+    store,
+    throttle,
+    counters,
+    mover
   })
+  return { reclaim, mover }
 }
 
 function openQuarantineAdmin({

@@ -235,7 +235,17 @@ function ifMeasured(figure: number | undefined): number | null {
 
 function storageOf(figures: NodeFigures): NodeDescription['storage'] {
   const { liveBytes, deadBytes, compactionDebtBytes, writeAmplification } = figures
-  return { liveBytes, deadBytes, compactionDebtBytes, writeAmplification }
+  const { fileLiveBytes = 0, fileDeadBytes = 0, valueCacheHits = 0, valueCacheMisses = 0 } = figures
+  return {
+    liveBytes,
+    deadBytes,
+    compactionDebtBytes,
+    writeAmplification,
+    fileLiveBytes,
+    fileDeadBytes,
+    valueCacheHits,
+    valueCacheMisses
+  }
 }
 
 function hintsOf({ hints }: NodeFigures): NodeDescription['hints'] {

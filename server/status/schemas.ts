@@ -170,7 +170,11 @@ export const storageSchema = Type.Object(
     compactionDebtBytes: number('The bytes that the pending compactions must rewrite'),
     writeAmplification: number(
       'Bytes written to disk for each byte stored, since the start of the node'
-    )
+    ),
+    fileLiveBytes: number('The size of the current values in the value files, after compression'),
+    fileDeadBytes: number('The size of the replaced and deleted values in the value files'),
+    valueCacheHits: number('The large values that were read from their cache since the start'),
+    valueCacheMisses: number('The large values that were read from the disk since the start')
   },
   { title: 'StorageFigures' }
 )

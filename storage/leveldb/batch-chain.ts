@@ -41,18 +41,19 @@ interface Link {
  * Each batch adds a link and deletes the link of its predecessor. A lost batch leaves that link behind, so the oldest link
  * tells up to which batch the database is complete. A power cut loses only batches after the last synced one.
  *
- * After any other loss, this deletes the rows that vouch for other rows.
+ * After any other loss, also one that the caller knows of, this deletes the rows that vouch for other rows.
  */
 export async function openBatchChain(
   disk: Database,
   mark: SyncedMark,
-  log: Log
+  log: Log,
+  knownLoss: string | null = null
 ): Promise<OpenedDatabase> {
   const rows: [Buffer, Buffer][] = []
   for await (const slice of slicesOf(disk, chainRange)) rows.push(...slice)
   const links = rows.map(([key, bytes]) => decodeLink(key, bytes))
   let digest = await RecordDigest.read(disk)
-  const reason = evidenceOfLoss(links, mark.number, digest.value)
+  const reason = evidenceOfLoss(links, mark.number, digest.value) ?? knownLoss
   if (reason !== null) {
     log.error({ reason }, 'the database is damaged: fetching the lost rows from the other replicas')
     await deleteDerivedRows(disk)

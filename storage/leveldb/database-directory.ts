@@ -1,11 +1,13 @@
 import { existsSync } from 'node:fs'
-import { open, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { AnnealError } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
 import { rootMessage } from '../rows/damage.ts'
-import { type OpenedDatabase, openBatchChain } from './batch-chain.ts'
+import { DiskFiles } from '../values/disk-files.ts'
+import { type OpenedStorage, openWithValueFiles } from '../values/open-values.ts'
 import { checkFiles } from './files/check-files.ts'
+import { syncDirectory } from './files/sync-directory.ts'
 import { openSyncedFile } from './files/synced-file.ts'
 import { dataFiles, openLevel } from './level.ts'
 import type { LevelOptions } from './level-options.ts'
@@ -69,13 +71,14 @@ export class DatabaseDirectory {
   }
 
   /** Checks the files, opens the database, and tells whether it has lost rows. Errors: as `checkFiles` and `openLevel`. */
-  async open(checkedBytesMax = Infinity, signal?: AbortSignal): Promise<OpenedDatabase> {
+  async open(checkedBytesMax = Infinity, signal?: AbortSignal): Promise<OpenedStorage> {
     const { directory } = this
     if (await holdsRows(directory)) await checkFiles(directory, checkedBytesMax, signal)
     const level = await openLevel(directory, this.#options, this.#log)
     const mark = await openSyncedFile(this.#data, this.#log)
     const close = () => level.close().finally(mark.close)
-    return openBatchChain({ ...level, close }, mark, this.#log).catch(async (thrown) => {
+    const files = new DiskFiles(directory, this.#options)
+    return openWithValueFiles({ ...level, close }, files, mark, this.#log).catch(async (thrown) => {
       await close()
       throw thrown
     })
@@ -206,10 +209,4 @@ export async function holdsRows(directory: string): Promise<boolean> {
 /** Deletes a file or a whole directory, if it exists. */
 export function removeAll(path: string): Promise<void> {
   return rm(path, { recursive: true, force: true })
-}
-
-/** Makes the names in a directory durable. */
-export async function syncDirectory(path: string): Promise<void> {
-  const handle = await open(path, 'r')
-  await handle.sync().finally(() => handle.close())
 }

@@ -10,6 +10,8 @@ export interface LevelOptions {
   readonly maxOpenTables: number
   /** The descriptors for `HeldFiles`. Default: none. */
   readonly maxHeldFiles?: number
+  /** The descriptors for reads of value files. Default: `valueFilesMin`. */
+  readonly maxValueFiles?: number
 }
 
 /** What the database may use, in bytes and file descriptors. */
@@ -35,6 +37,9 @@ const tableBytesMin = mebi
 const indexFraction = 1 / 300
 /** With the default tables, this many hold the newest 256 GiB. */
 const heldFilesMax = 4096
+/** The value files that are open for reads. With full files, the most hold 512 GiB. */
+export const valueFilesMin = 8
+const valueFilesMax = 16_384
 /** The write buffers of the nodes differ by up to this share. */
 const writeBufferSpread = 1 / 4
 const goldenRatio = (1 + Math.sqrt(5)) / 2
@@ -50,6 +55,7 @@ export function levelOptionsWithin(resources: LevelResources): LevelOptions {
   const tableBytes = Math.max(Math.floor(writeBufferBytes / 4), tableBytesMin)
   const fitMemory = Math.floor(resources.tableIndexBytes / (tableBytes * indexFraction))
   const maxHeldFiles = Math.min(heldFilesMax, Math.floor(resources.openFiles / 2))
+  const maxValueFiles = Math.min(valueFilesMax, Math.floor(resources.openFiles / 4))
   return {
     cacheBytes: resources.blockCacheBytes,
     writeBufferBytes,
@@ -57,9 +63,10 @@ export function levelOptionsWithin(resources: LevelResources): LevelOptions {
     maxOpenTables: Math.min(
       fitMemory,
       openTablesMax,
-      mappedTables + resources.openFiles - maxHeldFiles
+      mappedTables + resources.openFiles - maxHeldFiles - maxValueFiles
     ),
-    maxHeldFiles
+    maxHeldFiles,
+    maxValueFiles
   }
 }
 

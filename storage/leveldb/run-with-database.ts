@@ -4,14 +4,14 @@ import { AnnealError } from '../../core/errors.ts'
 import { mebi } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../rows/damage.ts'
-import type { OpenedDatabase } from './batch-chain.ts'
+import type { OpenedStorage } from '../values/open-values.ts'
 import { DatabaseDirectory } from './database-directory.ts'
 import { explainFirstReads } from './level.ts'
 import type { LevelOptions } from './level-options.ts'
 
 /** Runs the node. Closes the database, then resolves with null after a stop or with the storage error that ended the node. */
 type Serve = (
-  opened: OpenedDatabase,
+  opened: OpenedStorage,
   files: DatabaseDirectory,
   onServing: () => void
 ) => Promise<AnnealError | null>
@@ -46,7 +46,7 @@ export async function runWithDatabase(
   const files = new DatabaseDirectory(data, level, log)
   const { directory } = files
   const serveOnce = async (crashes: number): Promise<AnnealError | null> => {
-    let opened: OpenedDatabase | null = null
+    let opened: OpenedStorage | null = null
     try {
       opened = await files.open(checkedBytesMax * checkedGrowth ** Math.max(0, crashes - 1), signal)
       return await serve(
@@ -86,7 +86,7 @@ export async function runWithDatabase(
  * Forgets the crashes once the scrub has verified all tables. The time between them proves nothing, because the damaged key
  * may be read once a day. After repeated crashes, that pass comes early. The governor's bandwidth still limits it.
  */
-function afterCrashes(opened: OpenedDatabase, crashes: number, data: string): OpenedDatabase {
+function afterCrashes(opened: OpenedStorage, crashes: number, data: string): OpenedStorage {
   const { levels } = opened.database
   if (levels === null) return opened
   let owedPasses = 1

@@ -30,7 +30,6 @@ const answerMsMax = 2000
  * data is intact. Whenever it does not, for whatever reason, the caller repeats the work on the event loop.
  */
 export class ScanThread {
-  readonly #database: ScanReads
   readonly #log: Pick<Log, 'warn'> | null
   /** Oldest first. */
   readonly #pending: PendingTask[] = []
@@ -40,14 +39,17 @@ export class ScanThread {
   /** Resolves when all threads that were started have exited. */
   #exited = Promise.resolve()
 
-  constructor(database: ScanReads, log: Pick<Log, 'warn'> | null) {
-    this.#database = database
+  constructor(log: Pick<Log, 'warn'> | null) {
     this.#log = log
   }
 
   /** See `Levels.scanLeaves`. */
-  async scanLeaves(request: LeafScanRequest, treeKey: Uint8Array): Promise<LeafScan | null> {
-    if (this.#worker === 'idle') this.#start()
+  async scanLeaves(
+    request: LeafScanRequest,
+    treeKey: Uint8Array,
+    reads: ScanReads
+  ): Promise<LeafScan | null> {
+    if (this.#worker === 'idle') this.#start(reads)
     return (await this.#ask({ kind: 'leaves', request, treeKey })) as LeafScan | null
   }
 
@@ -62,7 +64,7 @@ export class ScanThread {
     return this.#exited
   }
 
-  #start(): void {
+  #start(reads: ScanReads): void {
     try {
       // The extension differs between the source and the bundle.
       const program = new URL(`./scan-worker${extname(import.meta.url)}`, import.meta.url)
@@ -75,7 +77,7 @@ export class ScanThread {
           maxOldGenerationSizeMb: scanThreadHeapMib.old
         }
       })
-      serveReads(port1, this.#database, () => this.#pending[0]?.isOverdue === false)
+      serveReads(port1, reads, () => this.#pending[0]?.isOverdue === false)
       const exited = new Promise<void>((resolve) => worker.once('exit', () => resolve()))
       this.#exited = this.#exited.then(() => exited)
       worker.on('message', (answer) => {

@@ -7,6 +7,8 @@ import { createSleeper, type Sleeper } from '../../core/waiting.ts'
 import type { Levels, Throttle } from '../rows/database.ts'
 import { type RowRange, spaceRange } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
+import type { Mover } from '../values/mover.ts'
+import { lacksSpace, type ReclaimBudget, sleepPerWork } from './reclaim-pace.ts'
 import { areas, hintArea, type SpaceCounters } from './space-counters.ts'
 
 export interface ReclaimOptions {
@@ -21,8 +23,9 @@ export interface ReclaimOptions {
     /** Measures the free space that a compaction may use. */
     spareBytes(): Promise<number>
   }
-  /** The governor's budget. `rateFraction` is 0 while background work is paused. */
-  readonly budget: { readonly rateFraction: number; readonly isBusy: boolean }
+  readonly budget: ReclaimBudget
+  /** A requested compaction begins with the value files. */
+  readonly mover?: Pick<Mover, 'compact'>
   readonly clock: Clock
   readonly timers: Timers
   readonly log: Log
@@ -31,7 +34,7 @@ export interface ReclaimOptions {
 /** The compaction that an operator has requested last. */
 export interface RequestedCompaction {
   readonly state: 'none' | 'running' | 'done' | 'failed'
-  /** The fraction of the key ranges that is compacted. */
+  /** The fraction of the work that is done. */
   readonly progress: number
   /** Why it failed; otherwise null. */
   readonly reason: string | null
@@ -77,12 +80,8 @@ const writeBuffersPerStep = 2
 const stepTolerance = 2
 /** A bisection ends at a part that has at least this share of the tolerated size. */
 const bisectedShareMin = 1 / 4
-/** While the node is busy with clients, the reclaim sleeps this many times as long as its last step took. */
-const busySleepPerWork = 4
 /** A range is cut within this many first bytes of its keys. */
 const bisectedBytes = 128
-const lacksSpace =
-  'the disk has too little free space for a compaction; free or add disk space, and try again'
 
 /**
  * Gives the space of dead rows back. LevelDB compacts only as more data is written, so a delete alone frees nothing.
@@ -198,9 +197,9 @@ export class SpaceReclaim {
   }
 
   #shareOf(bytes: number): number {
-    const { deadBytes, liveBytes } = this.#options.counters
+    const { deadBytes, liveBytesInTables } = this.#options.counters
     const tableBytes = sum(this.#levels.stats().levelBytes)
-    return bytes / Math.max(1, tableBytes, liveBytes + deadBytes)
+    return bytes / Math.max(1, tableBytes, liveBytesInTables + deadBytes)
   }
 
   #isWanted(round: ReclaimRound): boolean {
@@ -210,7 +209,9 @@ export class SpaceReclaim {
   }
 
   async #round(round: ReclaimRound): Promise<void> {
-    const { counters, log } = this.#options
+    const { counters, log, mover } = this.#options
+    if (round === 'requested') await mover?.compact((share) => this.#noteProgress(share / 2))
+    const { progress: before } = this.#requested
     const { deadBytes } = counters
     const deadPerByteAverage = deadBytes / Math.max(1, await this.#sizeOf(0, areas.length))
     // A step is skipped if its share of dead bytes is below half the average. Less than half of all dead bytes then remain.
@@ -229,12 +230,15 @@ export class SpaceReclaim {
         await this.#save()
       }
       first = end
-      if (round === 'requested')
-        this.#requested = { ...this.#requested, progress: end / areas.length }
+      if (round === 'requested') this.#noteProgress(before + ((1 - before) * end) / areas.length)
     }
     if (round !== 'dead') this.#hasSwept = true
     if (round === 'requested') this.#requested = { state: 'done', progress: 1, reason: null }
     log.debug({ round, deadBytes }, 'compacted dead rows')
+  }
+
+  #noteProgress(progress: number): void {
+    this.#requested = { ...this.#requested, progress }
   }
 
   /** Finds the longest run of areas from `first` on that fits into one step. It has at least one area. */
@@ -256,15 +260,14 @@ export class SpaceReclaim {
   async #awaitTurn({ round, isUrgent }: RunningRound, stepMs: number): Promise<void> {
     const { clock, throttle, budget } = this.#options
     const sinceMs = clock.monotonic()
-    const sleepPerWork = () => {
+    const sleepFactor = () => {
       if (round === 'requested' || this.#isDiskFull) return 0
-      if (isUrgent || this.#deadShare >= urgentShare) return 1
-      return (budget.isBusy ? busySleepPerWork : 1) / budget.rateFraction
+      return sleepPerWork(budget, isUrgent || this.#deadShare >= urgentShare)
     }
     while (this.#isWanted(round)) {
       const isBehind = this.#levels.stats().levelZeroTables >= levelZeroTablesBehind
       // The first step has no previous one, but must wait too while the governor pauses.
-      const leftMs = Math.max(stepMs, 1) * sleepPerWork() - (clock.monotonic() - sinceMs)
+      const leftMs = Math.max(stepMs, 1) * sleepFactor() - (clock.monotonic() - sinceMs)
       if (leftMs <= 0 && !isBehind && !throttle.isSlowing) return
       await this.#sleeper.sleep(leftMs > 0 ? Math.min(Math.ceil(leftMs), pollMs) : pollMs)
       await this.#save()

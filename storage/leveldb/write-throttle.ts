@@ -3,10 +3,10 @@ import { sumOf } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { createSleeper, type Sleeper } from '../../core/waiting.ts'
 import {
+  bytesInTables,
   type Database,
   type DatabaseOperation,
   type LevelStats,
-  operationBytes,
   type Throttle
 } from '../rows/database.ts'
 import { levelZeroTablesMax } from './level-options.ts'
@@ -58,7 +58,7 @@ export function throttled(disk: Database, throttle: WriteThrottle): Database {
  * left in level 0 over the time that the compaction debt will take.
  */
 export class WriteThrottle implements Throttle {
-  /** The keys and values of all batches since the start. */
+  /** The keys and values of all batches since the start, without the values in files. */
   writtenBytes = 0
   /** The total time for which batches were held back. */
   delayedMs = 0
@@ -139,7 +139,7 @@ export class WriteThrottle implements Throttle {
 
   #pace(operations: DatabaseOperation[]): Promise<void> {
     if (this.#disk.levels === null) return this.#disk.batch(operations)
-    const bytes = sumOf(operations, operationBytes)
+    const bytes = sumOf(operations, bytesInTables)
     this.writtenBytes += bytes
     const delayMs = this.#takeAllowance(bytes)
     if (delayMs < 1) return this.#write(operations)

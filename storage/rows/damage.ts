@@ -34,8 +34,8 @@ export const isTransient = matches(
   /IO error: .*(Too many open files|Cannot allocate memory)|^E[MN]FILE/
 )
 
-/** A compaction ran out of space. LevelDB then refuses all writes until it is reopened. */
-export const hasMetFullDisk = matches(/IO error: .*\.ldb: No space left/)
+/** A compaction or a value file ran out of space. The database then refuses all writes until it is reopened. */
+export const hasMetFullDisk = matches(/IO error: .*\.ldb: No space left|^ENOSPC/)
 
 /** Files of the database are damaged, so it cannot be used any more. LevelDB reports a table of zero bytes as an invalid argument. */
 export const areFilesDamaged = matches(

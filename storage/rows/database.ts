@@ -20,7 +20,25 @@ export interface Database {
   readonly levels: Levels | null
   /** Null if batches are never held back. */
   readonly throttle: Throttle | null
+  /** Absent if the rows of large values hold the values themselves. */
+  readonly values?: LargeValues
   close(): Promise<void>
+}
+
+/** The files in which a database keeps its large values. See `storage/values/`. */
+export interface LargeValues {
+  /** Begins to write a value, and returns the operation for its row. That must join a batch. */
+  readonly put: (key: Buffer, value: Buffer) => DatabaseOperation
+  /** Whether a row from a slice names a record that its file lacks. */
+  isLost(key: Buffer, row: Buffer): boolean
+}
+
+/** Where the record of a large value lies. */
+export interface Place {
+  readonly file: number
+  readonly offset: number
+  /** The size of the whole record. */
+  readonly length: number
 }
 
 /** The tables of a log-structured database, and their compaction. */
@@ -41,8 +59,12 @@ export interface Levels {
    * Rejects if files are damaged.
    */
   checkTables(passes: number): Promise<number>
-  /** Runs `storage/merkle/leaf-scan.ts` in a thread of the lowest priority, which gets its rows from this one. Returns null if the scan or the thread fails, or takes too long. */
-  scanLeaves(request: LeafScanRequest, treeKey: Uint8Array): Promise<LeafScan | null>
+  /** Runs `storage/merkle/leaf-scan.ts` in a thread of the lowest priority, which gets its rows from this one, through `reads` if that wraps the database. Returns null if the scan or the thread fails, or takes too long. */
+  scanLeaves(
+    request: LeafScanRequest,
+    treeKey: Uint8Array,
+    reads?: Pick<Database, 'slice' | 'getMany'>
+  ): Promise<LeafScan | null>
 }
 
 /** The leaves [first, end) of a partition. */
@@ -101,7 +123,13 @@ export interface Throttle {
 }
 
 export type DatabaseOperation =
-  | { readonly type: 'put'; readonly key: Buffer; readonly value: Buffer }
+  | {
+      readonly type: 'put'
+      readonly key: Buffer
+      readonly value: Buffer
+      /** Set by `LargeValues.put`. The row then gets this place, and not the value. */
+      readonly place?: Place | Promise<Place>
+    }
   | { readonly type: 'del'; readonly key: Buffer }
 
 /** The bytes at which a slice stops early. Only hints and large values are large enough to reach them. */
@@ -131,6 +159,11 @@ export function bytesOfRows(rows: readonly (readonly [Buffer, Buffer])[]): numbe
 /** The bytes of an operation's key and value. */
 export function operationBytes(operation: DatabaseOperation): number {
   return operation.key.length + (operation.type === 'put' ? operation.value.length : 0)
+}
+
+/** Like `operationBytes`, without a value that goes to a file. */
+export function bytesInTables(operation: DatabaseOperation): number {
+  return 'place' in operation ? operation.key.length : operationBytes(operation)
 }
 
 /** Whether the database is readable and holds only the fences. */

@@ -10,10 +10,11 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  *
  *   # | number 6                                                                the last batch, see batch-chain.ts
  *   L | partition 2 | page 6                                                    changed keys, see key-log.ts
+ *   V | file 6                                                                  the length and live bytes of a value file, see file-table.ts
  *   a | …                                                                       promises, see ballot-store.ts
  *   b | kind / key                                                              a record of the gossiped table
  *   o | position 8 | bucket length 2 | bucket | key                                an object
- *   v | position 8 | bucket length 2 | bucket | key | actor 14 | counter 6         a large value
+ *   v | position 8 | bucket length 2 | bucket | key | actor 14 | counter 6         a large value, or its place in a file
  *   t | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a tombstone, see due-index.ts
  *   x | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a value that expires
  *   z | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a receipt that may show a value
@@ -52,6 +53,7 @@ const spacePrefix = 0x6e
 const tablePrefix = 0x62
 const chainPrefix = 0x23
 const keyLogPrefix = 0x4c
+const valueFilePrefix = 0x56
 
 const positionOffset = 1
 const positionLength = 8
@@ -224,11 +226,15 @@ export function countChangesKey(number: number): Buffer {
   return numberedRowKey(countChangesPrefix, number)
 }
 
+export function valueFileRowKey(number: number): Buffer {
+  return numberedRowKey(valueFilePrefix, number)
+}
+
 function numberedRowKey(prefix: number, number: number): Buffer {
   return new ByteWriter(7).uint8(prefix).uint48(number).finish()
 }
 
-/** Returns the number in a key from `journalRowKey` or `countChangesKey`. */
+/** Returns the number in a key from `journalRowKey`, `countChangesKey` or `valueFileRowKey`. */
 export function numberOfRowKey(rowKey: Buffer): number {
   return rowKey.readUIntBE(1, 6)
 }
@@ -281,6 +287,9 @@ export const countChangesRange = kindRange(countChangesPrefix)
 export const journalRange = kindRange(journalPrefix)
 export const journalHeadKey = journalRange.from
 export const keyLogRange = kindRange(keyLogPrefix)
+export const valueFilesRange = kindRange(valueFilePrefix)
+/** The number of the next value file. */
+export const nextFileKey = metaRowKey('next-value-file')
 export const dirtyRange = kindRange(dirtyPrefix)
 
 /** Returns the first `bits` bits of the ring position, which number the object's partition or leaf. `bits` is at most 32. */

@@ -14,10 +14,12 @@ import {
   journalRange,
   kindRange,
   metaRowKey,
+  nextFileKey,
   objectsRange,
   type RowRange,
   rowAfter,
   spaceRange,
+  valueFilesRange,
   valuesOfRange
 } from './keys.ts'
 
@@ -28,6 +30,7 @@ import {
 const keptRanges: readonly RowRange[] = [
   objectsRange,
   valuesOfRange(objectsRange),
+  valueFilesRange,
   kindRange(indexPrefix),
   ...dueKinds.map((kind) => kindRange(dueRange(kind).from.readUInt8())),
   countsRange,
@@ -38,7 +41,10 @@ const keptRanges: readonly RowRange[] = [
   journalRange,
   dirtyRange,
   chainRange,
-  ...[metaRowKey(tombstoneCountName), ...fenceRowKeys].map((from) => ({ from, to: rowAfter(from) }))
+  ...[metaRowKey(tombstoneCountName), nextFileKey, ...fenceRowKeys].map((from) => ({
+    from,
+    to: rowAfter(from)
+  }))
 ].sort((a, b) => compareBytes(a.from, b.from))
 
 /** A batch ends with the slice that reaches this number. Each batch waits for a sync, and a source may have millions of hints. */

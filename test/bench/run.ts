@@ -7,6 +7,7 @@ import { registerCompareBench } from './compare/command.ts'
 import { registerFillBench, registerJobsBench } from './fill/command.ts'
 import { registerHealBench } from './heal/command.ts'
 import { registerIllnessBench } from './illness/command.ts'
+import { registerLongBench } from './long/command.ts'
 import { registerMemberBench } from './member.ts'
 import { registerOverloadBench } from './overload/command.ts'
 import { registerRegionsBench } from './regions/command.ts'
@@ -18,6 +19,7 @@ import { registerWideBench } from './wide/command.ts'
 const bench = new Command('npm run bench --')
 registerWideBench(bench)
 registerCompareBench(bench)
+registerLongBench(bench)
 registerIllnessBench(bench)
 registerOverloadBench(bench)
 registerTailBench(bench)

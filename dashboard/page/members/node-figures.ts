@@ -62,7 +62,10 @@ export const nodeCards: Record<string, Record<string, NodeFigure>> = {
     Keys: memberColumns.Keys,
     'On disk': memberColumns['On disk'],
     'Live data': summed((node) => node.storage?.liveBytes, showSize),
-    'Dead data': summed((node) => node.storage?.deadBytes, showSize),
+    'Dead data': summed(
+      ({ storage }) => (storage ? storage.deadBytes + storage.fileDeadBytes : undefined),
+      showSize
+    ),
     'Waiting for compaction': summed((node) => node.storage?.compactionDebtBytes, showSize),
     'Free disk': memberColumns['Free disk'],
     'Size of the disk': least((node) => node.diskBytes, showSize)

@@ -10,9 +10,10 @@ export function storageMetrics({
   store,
   disk,
   space,
-  throttle
-}: Pick<NodeStorage, 'store' | 'disk' | 'space' | 'throttle'>): MetricTable {
-  const report = storageReport({ space, throttle })
+  throttle,
+  values
+}: Pick<NodeStorage, 'store' | 'disk' | 'space' | 'throttle' | 'values'>): MetricTable {
+  const report = storageReport({ space, throttle, values, store })
   return {
     anneal_storage_pending_bytes: ['Bytes waiting to be written', store.pendingBytes],
     anneal_storage_live_bytes: ['Size of the current rows and values', report.liveBytes],
@@ -33,6 +34,14 @@ export function storageMetrics({
       'Time for which writes were held back for compactions',
       throttle.delayedMs / 1000
     ],
+    anneal_value_files_live_bytes: ['Size of the current values in files', report.fileLiveBytes],
+    anneal_value_files_dead_bytes: ['Size of the dead values in files', report.fileDeadBytes],
+    anneal_value_files_moved_bytes_total: [
+      'Bytes that the mover has copied',
+      values.totals.movedBytes
+    ],
+    anneal_value_cache_hits_total: ['Large values read from their cache', report.valueCacheHits],
+    anneal_value_cache_misses_total: ['Large values read from the disk', report.valueCacheMisses],
     anneal_disk_free_bytes: ['Free space on the data disk', disk.space?.freeBytes ?? NaN],
     anneal_disk_size_bytes: ['Size of the data disk', disk.space?.totalBytes ?? NaN],
     anneal_disk_free_min_bytes: [

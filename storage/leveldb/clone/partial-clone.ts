@@ -2,23 +2,25 @@
 
 import { createWriteStream } from 'node:fs'
 import { mkdir, open, readdir, readFile, rename, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { DecodeError } from '../../../core/errors.ts'
 import { mebi } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { dropSourceRecords } from '../../rows/source-records.ts'
-import { openBatchChain } from '../batch-chain.ts'
-import { clonedFromFile, databasePathsIn, removeAll, syncDirectory } from '../database-directory.ts'
+import { DiskFiles, valuesFolder } from '../../values/disk-files.ts'
+import { openWithValueFiles } from '../../values/open-values.ts'
+import { clonedFromFile, databasePathsIn, removeAll } from '../database-directory.ts'
 import { checkFiles } from '../files/check-files.ts'
 import { checkTable } from '../files/check-table.ts'
 import { corruption } from '../files/checksum.ts'
+import { syncDirectory } from '../files/sync-directory.ts'
 import { syncedFileName } from '../files/synced-file.ts'
 import { openLevel } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
 import { removeOpeningMark } from '../run-with-database.ts'
 import type { RoundReader } from './round-reader.ts'
-import { numberOfFile, type RoundHead } from './send-round.ts'
+import { idOfFile, isValueFile, numberOfFile, pathOfFile, type RoundHead } from './send-round.ts'
 
 /** Says where the tables of a partial clone come from. */
 interface CloneSource {
@@ -27,10 +29,12 @@ interface CloneSource {
   readonly opening: string
   /** `prepare` opens the copy, and LevelDB then writes tables of its own. Their numbers are higher than this. */
   readonly newestTable: number
+  /** A value file with a higher number may have grown since it has arrived. */
+  readonly newestValues: number
 }
 
 const sourceFile = 'SOURCE'
-const noSource: CloneSource = { node: null, opening: '', newestTable: 0 }
+const noSource: CloneSource = { node: null, opening: '', newestTable: 0, newestValues: 0 }
 
 /** The copy of a twin's database, under a name that no node opens. The caller must hold the lock of the data directory. */
 export class PartialClone {
@@ -55,24 +59,44 @@ export class PartialClone {
     return clone
   }
 
-  /** Lists the numbers of the twin's tables that have arrived and were verified. */
-  async tables(): Promise<number[]> {
-    const names = await readdir(this.#directory).catch(() => [])
-    const numbers = names.filter((name) => name.endsWith('.ldb')).map(numberOfFile)
-    return numbers.filter((number) => number <= this.source.newestTable)
+  /** Lists the twin's tables that have arrived and were verified, and its whole value files. See `idOfFile`. */
+  async tables(): Promise<string[]> {
+    const { newestTable, newestValues } = this.source
+    const isWhole = (name: string) =>
+      isValueFile(name)
+        ? numberOfFile(name) <= newestValues
+        : name.endsWith('.ldb') && numberOfFile(name) <= newestTable
+    return (await this.#paths())
+      .map((path) => basename(path))
+      .filter(isWhole)
+      .map(idOfFile)
+  }
+
+  /** Lists the paths of all files, relative to the copy. */
+  async #paths(): Promise<string[]> {
+    const paths = await readdir(this.#directory, { recursive: true }).catch(() => [])
+    return paths.filter((path) => path !== valuesFolder)
+  }
+
+  async #syncNames(): Promise<void> {
+    await syncDirectory(join(this.#directory, valuesFolder))
+    await syncDirectory(this.#directory)
   }
 
   /** Deletes all files but the tables that the twin still has. Those of another opening go too, whatever their names. */
   async beginRound(node: string, { opening, tables }: RoundHead): Promise<void> {
-    await mkdir(this.#directory, { recursive: true, mode: 0o700 })
+    await mkdir(join(this.#directory, valuesFolder), { recursive: true, mode: 0o700 })
     const received = new Set(opening === this.source.opening ? await this.tables() : [])
-    const live = tables.filter(({ name }) => received.has(numberOfFile(name)))
+    const live = tables.filter(({ name }) => received.has(idOfFile(name)))
     const kept = new Set([sourceFile, ...live.map(({ name }) => name)])
-    for (const name of await readdir(this.#directory))
-      if (!kept.has(name)) await removeAll(join(this.#directory, name))
-    await syncDirectory(this.#directory)
-    const newestTable = tables.reduce((newest, { name }) => Math.max(newest, numberOfFile(name)), 0)
-    await this.record({ node, opening, newestTable })
+    for (const path of await this.#paths())
+      if (!kept.has(basename(path))) await removeAll(join(this.#directory, path))
+    await this.#syncNames()
+    const newestOf = (ofValues: boolean) =>
+      tables
+        .filter(({ name }) => isValueFile(name) === ofValues)
+        .reduce((newest, { name }) => Math.max(newest, numberOfFile(name)), 0)
+    await this.record({ node, opening, newestTable: newestOf(false), newestValues: newestOf(true) })
     this.totalBytes = sumOf(tables, ({ size }) => size)
     this.leftBytes = this.totalBytes - sumOf(live, ({ size }) => size)
   }
@@ -92,8 +116,10 @@ export class PartialClone {
     let storing = Promise.resolve()
     try {
       for (let file = await round.nextFile(); file !== null; file = await round.nextFile()) {
-        const path = join(this.#directory, file.name)
-        if (!file.name.endsWith('.ldb')) {
+        const path = pathOfFile(this.#directory, file.name)
+        const isSealed =
+          isValueFile(file.name) && numberOfFile(file.name) <= this.source.newestValues
+        if (!isSealed && !file.name.endsWith('.ldb')) {
           this.totalBytes += file.size
           this.leftBytes += file.size
         }
@@ -132,8 +158,10 @@ export class PartialClone {
     try {
       const ignore = () => {}
       const log = { debug: ignore, info: ignore, warn: ignore, error: ignore }
-      const chain = await openBatchChain(level, { number: synced, record: ignore }, log)
-      if (chain.isSalvaged) throw corruption(this.#directory, 'its logs or records are incomplete')
+      const files = new DiskFiles(this.#directory, options)
+      const chain = await openWithValueFiles(level, files, { number: synced, record: ignore }, log)
+      if (chain.isSalvaged)
+        throw corruption(this.#directory, 'its logs, records or value files are incomplete')
       await dropSourceRecords(chain.database)
     } finally {
       await level.close()
@@ -147,14 +175,14 @@ export class PartialClone {
     await removeAll(damagedMark)
     await removeOpeningMark(this.#data)
     await syncDirectory(this.#data)
-    await syncDirectory(this.#directory)
+    await this.#syncNames()
     await rename(this.#directory, database)
     await syncDirectory(this.#data)
     await removeAll(join(database, sourceFile))
   }
 }
 
-/** Gives a received file its name. A table is verified first, because a compaction would give a damaged block new checksums. */
+/** Gives a received file its name. A table is verified first, because a compaction would give a damaged block new checksums. A value keeps its own. */
 async function store(path: string, size: number): Promise<void> {
   const part = `${path}.part`
   const file = await open(part)

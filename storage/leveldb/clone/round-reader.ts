@@ -8,7 +8,7 @@ import type { RoundFile, RoundHead } from './send-round.ts'
 const whole = Type.Integer({ minimum: 0 })
 /** The pattern keeps a name from leading out of the directory. */
 const fileSchema = Type.Object({
-  name: Type.String({ pattern: '^([0-9]{6,15}\\.(ldb|log)|MANIFEST-[0-9]{6,15})$' }),
+  name: Type.String({ pattern: '^([0-9]{6,15}\\.(ldb|log|values)|MANIFEST-[0-9]{6,15})$' }),
   size: whole
 })
 const headSchema = Type.Object({

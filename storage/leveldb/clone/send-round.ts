@@ -1,8 +1,14 @@
 /** The source's side of a clone. See docs/decisions/0112-clone.md. */
 
-import { type FileHandle, open } from 'node:fs/promises'
+import { type FileHandle, open, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { AnnealError, codeOf } from '../../../core/errors.ts'
+import {
+  unlessMissing,
+  valueFileName,
+  valueFileNumbers,
+  valuesFolder
+} from '../../values/disk-files.ts'
 import { databasePathsIn } from '../database-directory.ts'
 import { readLevelManifest } from '../files/manifest.ts'
 import { readSyncedNumber } from '../files/synced-file.ts'
@@ -16,7 +22,7 @@ export interface RoundHead {
   readonly featureLevel: number
   /** The logs of a checkpoint must reach at least this batch. */
   readonly synced: number
-  /** All tables that the database has now. */
+  /** All tables that the database has now, and the value files that no longer change. Those travel like tables. */
   readonly tables: readonly RoundFile[]
 }
 
@@ -35,7 +41,7 @@ const readBytes = 512 * 1024
 
 /**
  * Yields one round from the files of an open database: the oldest tables that the receiver lacks. The last round ends with
- * the logs and the manifest. LevelDB writes the manifest before it deletes a file, so those are what a power cut would have
+ * the logs, the value files that still grow, and the manifest. LevelDB writes the manifest before it deletes a file, so those are what a power cut would have
  * left. A yielded buffer is valid until the next one is asked for.
  *
  * Errors: `internal` if a file stays missing or is too short; those of the disk.
@@ -43,7 +49,7 @@ const readBytes = 512 * 1024
 export async function* sendRound(
   data: string,
   source: Pick<RoundHead, 'opening' | 'clusterId' | 'featureLevel'>,
-  received: ReadonlySet<number>
+  received: ReadonlySet<string>
 ): AsyncGenerator<Buffer> {
   const { database } = databasePathsIn(data)
   const synced = await readSyncedNumber(data).catch(() => 0)
@@ -53,7 +59,7 @@ export async function* sendRound(
     yield lineOf({ ...source, synced, tables })
     const buffer = Buffer.allocUnsafe(readBytes)
     for (const { name, size } of files) {
-      const file = opened.get(name) ?? (await openIfPresent(join(database, name)))
+      const file = opened.get(name) ?? (await open(pathOfFile(database, name)).catch(unlessMissing))
       if (file === null) continue
       opened.set(name, file)
       yield lineOf({ name, size })
@@ -78,19 +84,22 @@ export async function* sendRound(
 /** Chooses the files of a round, and opens the first ones. If a compaction has deleted one of those, it begins again. */
 async function openRound(
   database: string,
-  received: ReadonlySet<number>,
+  received: ReadonlySet<string>,
   opened: Map<string, FileHandle>
 ): Promise<Record<'tables' | 'files', RoundFile[]>> {
   const openOne = async (name: string) => {
-    const file = await open(join(database, name))
+    const file = await open(pathOfFile(database, name))
     opened.set(name, file)
     return { name, size: (await file.stat()).size }
   }
   for (let attempt = 1; ; attempt++) {
     const manifest = await readLevelManifest(database)
+    const sealed = await valueFileNumbers(database)
+    const newest = sealed.pop()
     const tables = [...manifest.tables].map(([name, size]) => ({ name, size }))
+    tables.push(...(await sizesOf(database, sealed.map(valueFileName))))
     const missing = tables
-      .filter(({ name }) => !received.has(numberOfFile(name)))
+      .filter(({ name }) => !received.has(idOfFile(name)))
       .sort((a, b) => numberOfFile(a.name) - numberOfFile(b.name))
     const files = missing.slice(0, Math.max(pinnedTablesMax, missing.length * roundShare))
     try {
@@ -99,6 +108,10 @@ async function openRound(
       if (missing.length > pinnedTablesMax) return { tables, files }
       // A log is complete once a later one exists, so the logs are listed before their sizes are read.
       for (const name of await logsFrom(database, manifest.log)) files.push(await openOne(name))
+      // The value files must reach at least as far as the logs, so their sizes are read afterwards.
+      const later = (await valueFileNumbers(database)).filter((number) => number > (newest ?? 0))
+      for (const number of newest === undefined ? later : [newest, ...later])
+        files.push(await openOne(valueFileName(number)))
       files.push({ ...(await openOne(basename(manifest.path))), size: manifest.intactBytes })
       return { tables, files }
     } catch (thrown) {
@@ -117,13 +130,31 @@ async function logsFrom(database: string, oldest: string | null): Promise<string
   return [oldest, ...(await dataFiles(database)).filter(isLater)]
 }
 
-/** Returns the number in the name of a table or a log. */
-export function numberOfFile(name: string): number {
-  return Number.parseInt(name, 10)
+/** Leaves out the files that the mover has deleted. The logs that are read afterwards name none of their records. */
+async function sizesOf(database: string, names: readonly string[]): Promise<RoundFile[]> {
+  const found = names.map(async (name) => {
+    const file = await stat(pathOfFile(database, name)).catch(unlessMissing)
+    return file === null ? [] : { name, size: file.size }
+  })
+  return (await Promise.all(found)).flat()
 }
 
-function openIfPresent(path: string): Promise<FileHandle | null> {
-  return open(path).catch((thrown) => (codeOf(thrown) === 'ENOENT' ? null : Promise.reject(thrown)))
+export function isValueFile(name: string): boolean {
+  return name.endsWith('.values')
+}
+
+export function pathOfFile(database: string, name: string): string {
+  return join(database, isValueFile(name) ? valuesFolder : '', name)
+}
+
+/** Returns the short name by which a receiver lists a table or a value file. */
+export function idOfFile(name: string): string {
+  return `${isValueFile(name) ? 'v' : ''}${numberOfFile(name)}`
+}
+
+/** Returns the number in the name of a table, a log or a value file. */
+export function numberOfFile(name: string): number {
+  return Number.parseInt(name, 10)
 }
 
 async function closeAll(opened: Map<string, FileHandle>): Promise<void> {

@@ -4,9 +4,11 @@ import { Level } from 'level'
 import { assert } from '../../../core/assert.ts'
 import { isDamage } from '../../rows/damage.ts'
 import { isObjectRowKey } from '../../rows/keys.ts'
+import { valueFileNumbers, valuesFolder } from '../../values/disk-files.ts'
 import { removeAll } from '../database-directory.ts'
 import { survivesSalvage } from '../derived-rows.ts'
 import { readLevelManifest } from '../files/manifest.ts'
+import { syncDirectory } from '../files/sync-directory.ts'
 import { dataFiles, type LevelDb, newestOf, openFiles } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
 
@@ -57,6 +59,7 @@ export async function copyReadableRows(request: CopyRequest): Promise<CopyCounts
     const source = await openFiles(scratch, options)
     const target = await openFiles(into, options)
     try {
+      await linkValueFiles(directory, into)
       return await copyReadable(source, target)
     } finally {
       await source.close()
@@ -75,6 +78,14 @@ async function refuseOutdatedManifest(directory: string): Promise<void> {
   if (omitsTable && !files.includes(log ?? '')) throw new Error('the manifest is outdated')
 }
 
+/** The copied rows name the same files. No start changes a value file, and the mover deletes those that no row names. */
+async function linkValueFiles(from: string, to: string): Promise<void> {
+  if ((await valueFileNumbers(from)).length === 0) return
+  await linkFiles(join(from, valuesFolder), join(to, valuesFolder), [])
+  await syncDirectory(join(to, valuesFolder))
+  await syncDirectory(to)
+}
+
 /**
  * Gives LevelDB a directory of its own with the same files. Hard links are safe, because it modifies no table, log or
  * manifest that exists.
@@ -89,8 +100,14 @@ async function linkFiles(from: string, to: string, leftOut: readonly string[]): 
     const source = join(from, name)
     const target = join(to, name)
     // Some file systems have no hard links.
-    await link(source, target).catch(() => copyFile(source, target))
+    await link(source, target).catch(() => copySynced(source, target))
   }
+}
+
+async function copySynced(source: string, target: string): Promise<void> {
+  await copyFile(source, target)
+  const copy = await open(target)
+  await copy.sync().finally(() => copy.close())
 }
 
 async function repair(directory: string): Promise<void> {

@@ -8,15 +8,10 @@ import { extname, join } from 'node:path'
 import { AnnealError } from '../../../core/errors.ts'
 import { mebi } from '../../../core/limits.ts'
 import { areFilesDamaged, rootMessage } from '../../rows/damage.ts'
-import {
-  type DatabasePaths,
-  databasePathsIn,
-  holdsRows,
-  removeAll,
-  syncDirectory
-} from '../database-directory.ts'
+import { type DatabasePaths, databasePathsIn, holdsRows, removeAll } from '../database-directory.ts'
 import { checkFiles } from '../files/check-files.ts'
 import { checkTable } from '../files/check-table.ts'
+import { syncDirectory } from '../files/sync-directory.ts'
 import { dataFiles } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
 import {

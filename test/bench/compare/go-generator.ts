@@ -24,6 +24,8 @@ export interface GoPlan {
   readonly inFlight: number
   readonly seed: number
   readonly durationMs?: number
+  readonly json?: boolean
+  readonly fill?: boolean
 }
 
 /** The fields of that type for an open loop. */

@@ -42,10 +42,10 @@ test('a small disk gets a write buffer that it can compact', () => {
   assert.equal(options.tableBytes, mebi)
 })
 
-test('the held files and the open tables share the limit on open files', () => {
+test('the held files, the value files and the open tables share the limit on open files', () => {
   const resources = { ...budgetOf(64 * gibi), workingBytes: 100 * gibi, openFiles: 153 }
-  const { maxOpenTables, maxHeldFiles = 0 } = levelOptionsWithin(resources)
-  assert.deepEqual([maxOpenTables - mappedTables, maxHeldFiles], [77, 76])
+  const { maxOpenTables, maxHeldFiles, maxValueFiles } = levelOptionsWithin(resources)
+  assert.deepEqual([maxOpenTables - mappedTables, maxHeldFiles, maxValueFiles], [39, 76, 38])
 })
 
 test('nodes with consecutive numbers have write buffers that differ by at least 3 %', () => {

@@ -131,13 +131,15 @@ export function versionsInUse(disk: SimDisk, rowId: string): readonly Version[] 
   return versionsOf(rowKey, bytes).filter((version) => {
     if (!isLargeValue(version)) return true
     const row = valueRowKey(key, version.dot)
-    return opened(row, disk.look(row.toString('latin1'))) !== null
+    return (
+      opened(row, disk.files.resolve(row, disk.look(row.toString('latin1')), 'visible')) !== null
+    )
   })
 }
 
 function largeValueOnDisk(disk: SimDisk, key: ObjectKey, { dot }: Version): Uint8Array | null {
   const row = valueRowKey(key, dot)
-  return opened(row, disk.peek(row.toString('latin1')))
+  return opened(row, disk.files.resolve(row, disk.peek(row.toString('latin1')), 'durable'))
 }
 
 function opened(row: Buffer, bytes: Buffer | undefined): Uint8Array | null {

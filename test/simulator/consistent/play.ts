@@ -2,6 +2,7 @@ import assert, { AssertionError } from 'node:assert/strict'
 import { atomicScripts } from '../atomic/atomic-scripts.ts'
 import type { LifeReport } from '../life.ts'
 import { backupScripts } from '../restore/backup-scripts.ts'
+import { valueScripts } from '../values/value-scripts.ts'
 import { batchScripts } from './batch-scripts.ts'
 import { bucketScripts } from './bucket-scripts.ts'
 import { clockScripts } from './clock-scripts.ts'
@@ -49,6 +50,7 @@ export type ScriptName =
   | keyof typeof statusScripts
   | keyof typeof atomicScripts
   | keyof typeof backupScripts
+  | keyof typeof valueScripts
 
 export const scripts: Readonly<Record<string, Script>> = {
   ...plainWriteScripts,
@@ -73,7 +75,8 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...sickRepairScripts,
   ...statusScripts,
   ...atomicScripts,
-  ...backupScripts
+  ...backupScripts,
+  ...valueScripts
 }
 
 /** Plays a script and judges its histories. A failed assertion violates the invariant `script`. */

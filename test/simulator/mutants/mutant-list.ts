@@ -18,6 +18,7 @@ import { restoreMutants } from './restore-mutants.ts'
 import { roundMutants } from './round-mutants.ts'
 import { serverMutants } from './server-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
+import { valueMutants } from './value-mutants.ts'
 
 /** Every mutant; names are unique. */
 export const mutants: readonly Mutant[] = [
@@ -39,5 +40,6 @@ export const mutants: readonly Mutant[] = [
   ...fillMutants,
   ...keyLogMutants,
   ...cloneMutants,
-  ...backupMutants
+  ...backupMutants,
+  ...valueMutants
 ]

@@ -2,12 +2,14 @@ import type { Timers } from '../../../core/ports.ts'
 import { isHintRowKey } from '../../../storage/hints/hint-row.ts'
 import type { SyncedMark } from '../../../storage/leveldb/batch-chain.ts'
 import { survivesSalvage } from '../../../storage/leveldb/derived-rows.ts'
-import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
+import type { Database, DatabaseOperation, Place } from '../../../storage/rows/database.ts'
 import { isDueRowKey, isMalformed, parseDueRowKey } from '../../../storage/rows/keys.ts'
+import { placeIn } from '../../../storage/values/record.ts'
 import type { SeededRandom } from './seeded-random.ts'
+import { isFileId, SimFiles } from './sim-files.ts'
 import { SortedRows } from './sorted-rows.ts'
 
-/** The durable rows of a disk, by their key as a Latin-1 string. */
+/** The durable rows of a disk, by their key as a Latin-1 string, and its value files. Their ids sort after all rows. */
 export type DiskImage = Map<string, Buffer>
 
 export interface SimDiskOptions {
@@ -24,6 +26,7 @@ const slowReads = 0.05
 const slowReadFactor = 10
 const keptBySalvage = 0.8
 const flipsInKeys = 0.25
+const faultsInFiles = 0.75
 
 /**
  * A simulated disk: the rows that the node reads, plus the image that would survive a power failure. Batches take virtual
@@ -31,6 +34,7 @@ const flipsInKeys = 0.25
  * hole in the log. Reads take virtual time too, so they finish out of order, and may be outdated when they do.
  */
 export class SimDisk {
+  readonly files: SimFiles
   readonly #random: SeededRandom
   readonly #writeMs: SimDiskOptions['writeMs']
   readonly #readMsMax: number
@@ -75,6 +79,12 @@ export class SimDisk {
     this.#writeMs = options.writeMs
     this.#readMsMax = options.readMsMax
     this.#readRandom = options.random.fork('reads')
+    this.files = new SimFiles({
+      ...options,
+      random: options.random.fork('files'),
+      image: () => this.#image,
+      disk: this
+    })
   }
 
   /** Opens the database for one node process. Batches wait on its timers. */
@@ -114,6 +124,7 @@ export class SimDisk {
     for (const operations of reached) this.#apply(operations)
     this.#unsynced = []
     this.#rows = null
+    this.files.crash()
   }
 
   /** Returns the durable contents of a row. */
@@ -160,6 +171,7 @@ export class SimDisk {
     this.#hintRows = hintRowsIn(image)
     this.#unsynced = []
     this.#marked = 0
+    this.files.forget()
     this.#flushLog()
   }
 
@@ -191,6 +203,8 @@ export class SimDisk {
       if (operation.type === 'put') image.set(id, operation.value)
       else image.delete(id)
     }
+    for (const id of image.keys()) if (isFileId(id)) image.delete(id)
+    for (const [id, bytes] of this.#image) if (isFileId(id)) image.set(id, bytes)
     this.#replaceDatabase(image)
   }
 
@@ -256,8 +270,29 @@ export class SimDisk {
     const ids = [...this.#image.keys()].filter((id) => /^[ov]/.test(id))
     if (ids.length === 0) return false
     const id = this.#random.pick(ids.sort())
+    const place = placeIn(Buffer.from(id, 'latin1'), this.#image.get(id))
+    if (place !== null && this.#random.chance(faultsInFiles))
+      return this.#tamperFile(id, place, how)
     if (how === 'flip' && this.#random.chance(flipsInKeys)) return this.#flipKey(id)
     return this.corrupt(id, how)
+  }
+
+  /** Flips a bit of a record, lets its file vanish, or cuts the file as an older copy of it would be. */
+  #tamperFile(id: string, place: Place, how: 'forget' | 'flip' | 'old'): boolean {
+    const at = place.offset + this.#random.int(place.length)
+    const isLost = (other: string) => {
+      const {
+        file,
+        offset = 0,
+        length = 0
+      } = placeIn(Buffer.from(other, 'latin1'), this.#image.get(other)) ?? {}
+      if (how === 'flip') return other === id
+      return file === place.file && (how === 'forget' || offset + length > at)
+    }
+    for (const lost of this.rowsOf('v').filter(isLost)) this.onLoss(lost, false)
+    if (how === 'flip') this.files.flip(place.file, at)
+    else this.files.cut(place.file, how === 'forget' ? null : at)
+    return true
   }
 
   /** Like `tamper`, for the contents of a given row. */

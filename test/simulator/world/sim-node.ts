@@ -5,7 +5,7 @@ import type { Config } from '../../../server/config/schema.ts'
 import { createNode } from '../../../server/node/create-node.ts'
 import { beginDrain, type Node, startNode, stopNode } from '../../../server/node/node.ts'
 import { redisChanges } from '../../../server/redis/commands/command-list.ts'
-import { openBatchChain } from '../../../storage/leveldb/batch-chain.ts'
+import { openWithValueFiles } from '../../../storage/values/open-values.ts'
 import { type TargetFiles, targetPort } from './memory-target.ts'
 import { NodeTime } from './node-time.ts'
 import type { SeededRandom } from './seeded-random.ts'
@@ -109,8 +109,9 @@ export class SimNode {
     const seeds = this.#config.seeds.filter((seed) => !this.#options.isWithheld(seed))
     const disk = await this.disk.open(nodeTime.timers)
     try {
-      const { database, isSalvaged, onStarted } = await openBatchChain(
+      const { database, values, isSalvaged, onStarted } = await openWithValueFiles(
         disk,
+        this.disk.files.open(nodeTime.timers),
         this.disk.syncedMark,
         log
       )
@@ -123,6 +124,7 @@ export class SimNode {
         random: lifeRandom,
         transport,
         database,
+        values,
         isSalvaged,
         log,
         config: { ...this.#config, seeds },
@@ -148,6 +150,9 @@ export class SimNode {
       })
       if (life !== this.#lives) return
       this.#node = node
+      const followLevel = () => values.followFeatureLevel(node.cluster.featureLevel)
+      node.cluster.featureLevels.onChange(followLevel)
+      followLevel()
       diskOfStore.set(node.store, this.disk)
       await startNode(node)
       if (life !== this.#lives) return

@@ -39,6 +39,8 @@ type plan struct {
 	Keys, KeysPerBatch, ValueBytes, InFlight int
 	Seed                                     uint64
 	DurationMs                               float64
+	// These two are for a long load. With JSON the values are text. With Fill, "overwrite" first writes each key once.
+	JSON, Fill bool
 	// The remaining fields are for the open loop. Rates has the number of requests for each second.
 	Rates []int
 	// The start is in Unix time. With 0 the loop starts at once.
@@ -204,6 +206,8 @@ func workload(p plan, c client, index int) func() error {
 	ownKey := func() string { return keyName(index + p.InFlight*numbers.IntN(p.Keys/p.InFlight)) }
 	rangeStart := func() string { return keyName(numbers.IntN(p.Keys - p.KeysPerBatch + 1)) }
 	switch p.Operation {
+	case "put-new", "overwrite":
+		return longPut(p, c, random)
 	case "update":
 		return func() error {
 			random.Read(value)

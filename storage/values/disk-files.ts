@@ -1,0 +1,134 @@
+import { type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { constants, zstdCompress, zstdDecompress } from 'node:zlib'
+import { LRUCache } from 'lru-cache'
+import { noBytes } from '../../core/bytes.ts'
+import { codeOf } from '../../core/errors.ts'
+import { mebi } from '../../core/limits.ts'
+import { sumOf } from '../../core/lists.ts'
+import { syncDirectory } from '../leveldb/files/sync-directory.ts'
+import { type LevelOptions, valueFilesMin } from '../leveldb/level-options.ts'
+import type { Files, NewFile } from './files.ts'
+
+/** The files lie in this folder of the database, so that they go wherever it goes. */
+export const valuesFolder = 'values'
+
+const fileBytesMax = 32 * mebi
+
+const compress = promisify(zstdCompress)
+const decompress = promisify(zstdDecompress)
+
+export function valueFileName(number: number): string {
+  return `${String(number).padStart(6, '0')}.values`
+}
+
+/** Lists the numbers of a database's value files, in ascending order. */
+export async function valueFileNumbers(database: string): Promise<number[]> {
+  const names = (await readdir(join(database, valuesFolder)).catch(unlessMissing)) ?? []
+  const own = names.filter((name) => valueFileName(Number.parseInt(name, 10)) === name)
+  return own.map((name) => Number.parseInt(name, 10)).sort((a, b) => a - b)
+}
+
+function valueFilePath(database: string, number: number): string {
+  return join(database, valuesFolder, valueFileName(number))
+}
+
+/** The value files of a database on a real disk. The folder exists only from the first file on. */
+export class DiskFiles implements Files {
+  readonly fileBytes: number
+  readonly #database: string
+  /** The files that are open for reading. Node.js lets a close wait for the reads that have begun. */
+  readonly #handles: LRUCache<number, Promise<FileHandle>>
+  readonly #closing = new Set<Promise<unknown>>()
+
+  constructor(database: string, { writeBufferBytes, maxValueFiles = 0 }: LevelOptions) {
+    this.#database = database
+    // A small disk has a small write buffer. Its reserve holds twelve of those, and so the rewrite of a file (rule 10).
+    this.fileBytes = Math.min(fileBytesMax, writeBufferBytes)
+    const max = Math.max(valueFilesMin, maxValueFiles)
+    this.#handles = new LRUCache({ max, dispose: (handle) => this.#close(handle) })
+  }
+
+  async list(): Promise<Map<number, number>> {
+    const sizes = new Map<number, number>()
+    for (const number of await valueFileNumbers(this.#database))
+      sizes.set(number, (await stat(valueFilePath(this.#database, number))).size)
+    return sizes
+  }
+
+  async create(number: number): Promise<NewFile> {
+    await mkdir(join(this.#database, valuesFolder), { recursive: true })
+    const path = valueFilePath(this.#database, number)
+    const handle = await open(path, 'wx')
+    let synced = Promise.resolve()
+    return {
+      async append(parts) {
+        const { bytesWritten } = await handle.writev(parts)
+        // Node.js hides the error that has ended a write early.
+        if (bytesWritten < sumOf(parts, ({ length }) => length))
+          throw new Error(`ENOSPC: only a part was written to ${path}`)
+      },
+      sync() {
+        // The kernel reports an error to only one of two syncs that overlap.
+        synced = synced.then(() => handle.datasync())
+        return synced
+      },
+      close: () => handle.close()
+    }
+  }
+
+  async syncNames(): Promise<void> {
+    await syncDirectory(join(this.#database, valuesFolder))
+    await syncDirectory(this.#database)
+  }
+
+  async read(number: number, offset: number, into: Buffer): Promise<Buffer> {
+    let opening = this.#handles.get(number)
+    if (opening === undefined) {
+      opening = open(valueFilePath(this.#database, number))
+      this.#handles.set(number, opening)
+    }
+    try {
+      const { bytesRead } = await (await opening).read(into, 0, into.length, offset)
+      return bytesRead === into.length ? into : into.subarray(0, bytesRead)
+    } catch (thrown) {
+      this.#handles.delete(number)
+      return unlessMissing(thrown) ?? noBytes
+    }
+  }
+
+  async remove(number: number): Promise<void> {
+    await rm(valueFilePath(this.#database, number), { force: true })
+    this.#handles.delete(number)
+    // Only the close frees the blocks.
+    await Promise.all(this.#closing)
+  }
+
+  /** Level 1 leaves about a third of JSON. With a chunk of the full size, the work is one job of the thread pool. */
+  compress(value: Buffer): Promise<Buffer> {
+    const params = { [constants.ZSTD_c_compressionLevel]: 1 }
+    return compress(value, { params, pledgedSrcSize: value.length, chunkSize: value.length })
+  }
+
+  expand(bytes: Buffer, size: number): Promise<Buffer> {
+    return decompress(bytes, { chunkSize: size + 1, maxOutputLength: size })
+  }
+
+  async close(): Promise<void> {
+    this.#handles.clear()
+    await Promise.all(this.#closing)
+  }
+
+  #close(opening: Promise<FileHandle>): void {
+    const closed = Promise.allSettled([opening.then((handle) => handle.close())])
+    this.#closing.add(closed)
+    void closed.then(() => this.#closing.delete(closed))
+  }
+}
+
+/** Turns the error for a missing file into null, and throws any other. */
+export function unlessMissing(thrown: unknown): null {
+  if (codeOf(thrown) !== 'ENOENT') throw thrown
+  return null
+}
