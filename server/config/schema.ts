@@ -405,7 +405,7 @@ export const configSchema = {
     ),
     writeBufferBytes: optional(
       bytes(64 * kibi, gibi),
-      "For fault tests: overrides the share of LevelDB's write buffer, which also sizes its tables."
+      "For fault tests: overrides the share of LevelDB's write buffer, which also sizes its tables and the value files."
     )
   },
   log: {

@@ -61,21 +61,25 @@ export class ValueLife {
   }
 
   async run(): Promise<this> {
+    let fault: (typeof faults)[number] = 'none'
     for (let run = 1; run <= runs && this.violations.length === 0; run++) {
       const opened = await this.#settle(this.#start())
       const isFull = this.#random.chance(0.15)
       this.#disk.files.capacityBytes = isFull ? this.#disk.files.usedBytes + 30_000 : Infinity
-      this.#isWriting = true
+      // A writer would soon replace the neighbours of a damaged record, before the mover meets them.
+      const isQuiet = fault === 'flip'
+      this.#isWriting = !isQuiet
       // A full disk fails a batch, and the process ends.
       void this.#write(opened, this.#random.chance(0.2) ? 0 : 0.8).catch(() => {})
       void this.#read(opened)
       await this.#time.advance(this.#random.between(10, 4000))
-      if (!isFull && this.#loss === 'none' && this.#random.chance(0.3))
+      if (!isFull && (isQuiet || this.#random.chance(0.3)))
         await this.#checkSpace(opened)
       this.movedBytes += opened.values.totals.movedBytes
       this.#process.stop()
       this.#disk.crash()
-      this.#strike(this.#random.pick(faults))
+      fault = this.#random.pick(faults)
+      this.#strike(fault)
     }
     return this
   }
