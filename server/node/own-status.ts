@@ -26,7 +26,10 @@ import type { NodeStorage } from './open-storage.ts'
 /** The parts of a node that its status describes. */
 interface StatusSources {
   readonly ports: Pick<NodePorts, 'config' | 'release' | 'tls' | 'usage' | 'isSalvaged'>
-  readonly storage: Pick<NodeStorage, 'keyLog' | 'trees' | 'counts' | 'disk' | 'space' | 'throttle' | 'values' | 'store'>
+  readonly storage: Pick<
+    NodeStorage,
+    'keyLog' | 'trees' | 'counts' | 'disk' | 'space' | 'throttle' | 'values' | 'store'
+  >
   readonly network: Pick<
     NodeNetwork,
     'selfId' | 'cluster' | 'peers' | 'health' | 'clock' | 'placement'

@@ -20,7 +20,7 @@ export interface RecordHead {
 }
 
 /** A row with a large value itself is far longer. */
-export const placeBytes = 14
+const placeBytes = 14
 const crcBytes = 4
 const keyOffset = 14
 

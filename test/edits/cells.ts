@@ -47,7 +47,7 @@ export interface Entrance {
 }
 
 export const seededType = 'application/vnd.shop+json'
-export const address = '1 Main Street'
+const address = '1 Main Street'
 /** What a call sends if it names the whole value: with the untouched field, or without it. */
 export const [editedJson, otherJson] = [JSON.stringify({ count: 2, address }), '{"count":2}']
 

@@ -4,7 +4,13 @@ import { mebi } from '../../../core/limits.ts'
 import { row, spread } from '../figures.ts'
 import { addErrors } from '../measure-run.ts'
 import { benchOptions, runBenchmark } from '../run-benchmark.ts'
-import { type LongOptions, type LongReport, type LongRun, longLoads, runLongBenchmark } from './long.ts'
+import {
+  type LongOptions,
+  type LongReport,
+  type LongRun,
+  longLoads,
+  runLongBenchmark
+} from './long.ts'
 
 export function registerLongBench(bench: Command): void {
   const sizes = (text: string) => text.split(',').map(wholeNumber(1, 8 * mebi))
@@ -32,10 +38,20 @@ export function registerLongBench(bench: Command): void {
 }
 
 function format({ load, valueBytes, runs }: LongReport): string {
-  const head = ['MB/s', 'Anneal ÷ this', 'written', 'p99 ms', 'put MB', 'directory MB', 'memory MiB']
+  const head = [
+    'MB/s',
+    'Anneal ÷ this',
+    'written',
+    'p99 ms',
+    'put MB',
+    'directory MB',
+    'memory MiB'
+  ]
   const lines = Object.entries(runs).map(([name, own]) => {
     const median = (of: (run: LongRun, turn: number) => number) => spread(own.map(of))?.median ?? 0
-    const ratio = median((run, turn) => (runs['Anneal']?.[turn]?.bytesPerSecond ?? 0) / run.bytesPerSecond)
+    const ratio = median(
+      (run, turn) => (runs['Anneal']?.[turn]?.bytesPerSecond ?? 0) / run.bytesPerSecond
+    )
     return row(name, [
       median((run) => run.bytesPerSecond / 1e6).toFixed(1),
       ratio.toFixed(2),

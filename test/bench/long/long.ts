@@ -98,7 +98,11 @@ function storesOf(options: LongOptions, folder: string, watcher: Watcher): [stri
       const servers = await startEtcd(program, data)
       const plan = { store: 'etcd', addresses: servers.map(({ address }) => address) } as const
       try {
-        return await work({ plan, pids: servers.map(({ pid }) => pid), directory: join(data, 'etcd-1') })
+        return await work({
+          plan,
+          pids: servers.map(({ pid }) => pid),
+          directory: join(data, 'etcd-1')
+        })
       } finally {
         await Promise.all(servers.map((server) => server.kill()))
         await rm(data, { recursive: true })

@@ -49,10 +49,12 @@ export class Overwrites {
     const clients = Array.from({ length: 4 }, async () => {
       while (isRunning) await this.#put(randomInt(this.#keys.length))
     })
-    return work().finally(() => {
+    try {
+      return await work()
+    } finally {
       isRunning = false
-      return Promise.all(clients)
-    })
+      await Promise.all(clients)
+    }
   }
 
   /** Returns a check that a node has, for each key, the write that is acknowledged now, or a later one. */
@@ -74,8 +76,8 @@ export class Overwrites {
     if (state === undefined || state.isBusy) return false
     state.isBusy = true
     const write = ++state.sent
-    const { urls } = this.#cluster
-    const answer = await put(urls[randomInt(urls.length)], `/kv/large/${key}`, valueFor(key, write))
+    const { url } = this.#cluster.node(1 + randomInt(this.#cluster.nodes.length))
+    const answer = await put(url, `/kv/large/${key}`, valueFor(key, write))
     const isAcknowledged = answer.status === 204
     if (isAcknowledged) {
       state.acknowledged = write

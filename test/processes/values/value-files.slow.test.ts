@@ -6,7 +6,14 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { bytesIn } from '../../support/directory-bytes.ts'
 import { ClusterProcess } from '../harness/cluster-process.ts'
 import { runAnneal } from '../harness/run-anneal.ts'
-import { assertWhole, deleteKey, metricOf, Overwrites, smallFiles, valueFilesOf } from './overwrites.ts'
+import {
+  assertWhole,
+  deleteKey,
+  metricOf,
+  Overwrites,
+  smallFiles,
+  valueFilesOf
+} from './overwrites.ts'
 
 const keys = 200
 const cluster = await ClusterProcess.start({ set: [...smallFiles, 'repair.intervalMs=1000'] })
@@ -68,11 +75,15 @@ test('a clone is whole while the mover of its source runs', async () => {
 test('compact leaves no dead values, and the status shows the files and the cache', async () => {
   await anneal('repair', '--all', '--watch')
   await anneal('compact', '--watch')
-  for (const node of cluster.nodes) assert.equal(await metricOf(node, 'anneal_value_files_dead_bytes'), 0)
+  for (const node of cluster.nodes)
+    assert.equal(await metricOf(node, 'anneal_value_files_dead_bytes'), 0)
   await load.expectation()(n1)
   await load.expectation()(n1)
   assert.ok((await metricOf(n1, 'anneal_value_cache_hits_total')) >= keys)
-  assert.match(await anneal('status', '--all'), /live in files.*\nn1 +[\d.]+ MiB +0 B +\d+ of \d+ reads/i)
+  assert.match(
+    await anneal('status', '--all'),
+    /live in files.*\nn1 +[\d.]+ MiB +0 B +\d+ of \d+ reads/i
+  )
 })
 
 test('a flipped bit costs one value, which another replica supplies', async () => {

@@ -73,8 +73,7 @@ export class ValueLife {
       void this.#write(opened, this.#random.chance(0.2) ? 0 : 0.8).catch(() => {})
       void this.#read(opened)
       await this.#time.advance(this.#random.between(10, 4000))
-      if (!isFull && (isQuiet || this.#random.chance(0.3)))
-        await this.#checkSpace(opened)
+      if (!isFull && (isQuiet || this.#random.chance(0.3))) await this.#checkSpace(opened)
       this.movedBytes += opened.values.totals.movedBytes
       this.#process.stop()
       this.#disk.crash()

@@ -92,7 +92,12 @@ test('a sample tells the values that compress from random ones', () => {
     const text = Buffer.from(random.toString('base64').slice(0, size))
     const mixed = Buffer.concat([random.subarray(size >> 1), text.subarray(size >> 1)])
     const repeated = Buffer.alloc(size, random.subarray(0, 500))
-    assert.deepEqual([text, mixed, repeated, Buffer.alloc(size)].map(mayCompress), [true, true, true, true])
+    assert.deepEqual([text, mixed, repeated, Buffer.alloc(size)].map(mayCompress), [
+      true,
+      true,
+      true,
+      true
+    ])
   }
   const mistaken = Array.from({ length: 1000 }, () => randomBytes(5000)).filter(mayCompress)
   assert.ok(mistaken.length < 5)
