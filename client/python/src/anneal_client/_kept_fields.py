@@ -27,7 +27,8 @@ def with_untouched_parts(new: Any, olds: list[OldPart]) -> Any:
     had = {(path, text) for path, text, _ in before}
     has = {(path, text) for path, text, _ in _parts_of(OldPart(new, new), "")}
     arrived = {text for _, text in has - had}
-    if any((path, text) not in has and text in arrived and has_hidden_fields(old) for path, text, old in before):
+    moved = (old for path, text, old in before if (path, text) not in has and text in arrived)
+    if any(map(has_hidden_fields, moved)):
         raise LookupError("a part with hidden fields has moved")
     return _merged(new, olds)
 

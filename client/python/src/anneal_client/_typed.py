@@ -119,7 +119,8 @@ class Typed(Generic[V]):
         if not olds:
             return data
         problem = "it has fields that `parse` strips, and this edit cannot tell where they belong"
-        unclear = self._invalid(key, f"{problem}: let `parse` keep them, or replace the whole value on purpose")
+        advice = "let `parse` keep them, or replace the whole value on purpose"
+        unclear = self._invalid(key, f"{problem}: {advice}")
         try:
             whole = json.dumps(with_untouched_parts(json.loads(data), olds), default=exact_float).encode()
             # A `parse` that renames a field or sorts a list may make another value of what is kept.
