@@ -57,8 +57,7 @@ def _merged(new: Any, olds: list[OldPart]) -> Any:
         return same[-1] if same else new
     fields = [_fields_of(old) for old in olds]
     given = {
-        name: _merged(part, [some[name] for some in fields if name in some])
-        for name, part in new.items()
+        name: _merged(part, [some[name] for some in fields if name in some]) for name, part in new.items()
     }
     return given | {name: part for old in olds for name, part in _hidden_of(old).items() if name not in new}
 
