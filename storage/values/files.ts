@@ -1,4 +1,4 @@
-/** What the value files need from the machine. `disk-files.ts` has the real one, and the simulator its own. A file has a number. */
+/** What the value files need from the machine. `storage/leveldb/files/disk-files.ts` has the real one, and the simulator its own. A file has a number. */
 export interface Files {
   /** A file takes no record that would bring it above this size, except as its first. */
   readonly fileBytes: number

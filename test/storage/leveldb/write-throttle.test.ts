@@ -200,7 +200,8 @@ test('writes are refused while a batch hangs on the disk', async () => {
 })
 
 test('hints get a small share of the rate while their target slows the writes of clients', async () => {
-  const cluster = new IndebtedCluster(3)
+  // Without value files, the large values reach the tables and use up the rate.
+  const cluster = new IndebtedCluster(3, [`cluster.maxFeatureLevel=${valueFilesLevel - 1}`])
   assert.ok(await cluster.start())
   const hints = () => cluster.nodeAt(0).handoff.store.countFor('n3')
   cluster.stats.set('n3', statsOf(12, deepDebt))

@@ -30,7 +30,7 @@ test('a clone keeps the objects and what describes them, and no other kind of ro
 
   const rows = await disk.slice(Buffer.of(0), Buffer.of(0xff), 1000)
   const left = rows.map(([key]) => key.toString('latin1'))
-  const kept = [...[...'cdegijnotvxz'].map((kind) => `${kind}1`), ...fences, 'mtombstones']
+  const kept = [...[...'Vcdegijnotvxz'].map((kind) => `${kind}1`), ...fences, 'mtombstones']
   assert.deepEqual(left.slice(1), kept.sort())
   assert.deepEqual(new Set(read).intersection(new Set(left)), new Set(), 'no kept row is read')
   assert.equal((await openBatchChain(disk, noMark, silentLog)).isSalvaged, false)

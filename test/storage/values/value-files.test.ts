@@ -6,10 +6,10 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { valueFilesLevel } from '../../../core/feature-level.ts'
 import { DatabaseDirectory } from '../../../storage/leveldb/database-directory.ts'
+import { valueFileNumbers } from '../../../storage/leveldb/files/disk-files.ts'
 import { salvageDatabase } from '../../../storage/leveldb/salvage/salvage-database.ts'
 import { decodeSealed } from '../../../storage/rows/row-codec.ts'
 import { mayCompress } from '../../../storage/values/compression.ts'
-import { valueFileNumbers } from '../../../storage/values/disk-files.ts'
 import { silentLog } from '../../support/silent-log.ts'
 
 const options = { cacheBytes: 0, writeBufferBytes: 2 ** 16, tableBytes: 2 ** 20, maxOpenTables: 99 }

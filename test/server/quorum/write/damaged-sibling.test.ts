@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { placeIn } from '../../../../storage/values/record.ts'
 import { SimCluster } from '../../../simulator/world/sim-cluster.ts'
 
 const settings = ['repair.enabled=false', 'repair.scrubPeriodMs=0']
@@ -14,9 +15,11 @@ async function withDamagedSibling() {
   const { context } = await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', putOf('B')))
   const node = cluster.nodes[0] ?? assert.fail()
   await cluster.settle(node.stop())
-  const image = new Map(node.disk.copy())
-  const [id, row] = [...image].find(([, bytes]) => bytes.includes('AAAAAAAA')) ?? assert.fail()
-  node.replaceDisk(image.set(id, Buffer.from(row).fill('a', 4000, 4001)))
+  const { disk } = node
+  const rows = disk.rowsOf('v').map((id) => [Buffer.from(id, 'latin1'), disk.peek(id)] as const)
+  const isA = ([key, row]) => disk.files.resolve(key, row, 'durable')?.includes('AAAAAAAA')
+  const { file, offset, length } = placeIn(...(rows.find(isA) ?? assert.fail())) ?? assert.fail()
+  disk.files.flip(file, offset + length - 1)
   void node.start()
   assert.ok(await cluster.untilReady(60_000))
   const letters = async () => {

@@ -4,10 +4,10 @@ import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { AnnealClient } from '../../../client/index.ts'
+import type { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import type { ServerProcess } from '../../processes/harness/server-process.ts'
 import { call, describe, get, put } from '../../support/kv-client.ts'
 import { parseMetrics } from '../../support/parse-metrics.ts'
-import type { ClusterProcess } from '../harness/cluster-process.ts'
-import type { ServerProcess } from '../harness/server-process.ts'
 
 /** The write buffer also sizes the value files, so a few seconds of load seal and move many. */
 export const smallFiles = ['storage.writeBufferBytes=1MiB', 'http.drainMs=200']

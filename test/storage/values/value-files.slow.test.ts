@@ -3,9 +3,9 @@ import { cpSync, existsSync, readFileSync, rmSync, truncateSync, writeFileSync }
 import { join } from 'node:path'
 import { after, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { runAnneal } from '../../processes/harness/run-anneal.ts'
 import { bytesIn } from '../../support/directory-bytes.ts'
-import { ClusterProcess } from '../harness/cluster-process.ts'
-import { runAnneal } from '../harness/run-anneal.ts'
 import {
   assertWhole,
   deleteKey,

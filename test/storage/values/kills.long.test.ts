@@ -3,9 +3,9 @@ import { randomInt } from 'node:crypto'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { temporaryTarget } from '../../backup/backed-up-cluster.ts'
-import { ClusterProcess } from '../harness/cluster-process.ts'
-import { program } from '../harness/program.ts'
-import { buildRelease, lacksReleases, lastRelease } from '../upgrade/last-release.ts'
+import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
+import { program } from '../../processes/harness/program.ts'
+import { buildRelease, lacksReleases, lastRelease } from '../../processes/upgrade/last-release.ts'
 import { assertWhole, metricOf, Overwrites, smallFiles, valueFilesOf } from './overwrites.ts'
 
 const kills = Number(process.env['KILLS'] ?? 200)
