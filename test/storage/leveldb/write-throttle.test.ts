@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { valueFilesLevel } from '../../../core/feature-level.ts'
 import { compactionDebt, WriteThrottle } from '../../../storage/leveldb/write-throttle.ts'
 import type { Database, LevelStats, Levels } from '../../../storage/rows/database.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'
