@@ -82,7 +82,7 @@ test('compact leaves no dead values, and the status shows the files and the cach
   assert.ok((await metricOf(n1, 'anneal_value_cache_hits_total')) >= keys)
   assert.match(
     await anneal('status', '--all'),
-    /live in files.*\nn1 +[\d.]+ MiB +0 B +\d+ of \d+ reads/i
+    /live in files.*\nn1 +[\d.]+ MiB +0 bytes +\d+ of \d+ reads/i
   )
 })
 
