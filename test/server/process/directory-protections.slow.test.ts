@@ -166,6 +166,7 @@ test('the other members serve while the first one needs tokens, and a move to TL
 
   await moved.end('SIGTERM')
   await moved.start(tokens)
+  await cluster.settled()
   // A change of the tokens brings the other member all records.
   await new AnnealClient({ nodes: [other.url] }).createToken('application', {})
   assert.equal((await fetch(`${other.url}/buckets`)).status, 200)
