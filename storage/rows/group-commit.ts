@@ -3,7 +3,7 @@ import { AnnealError, messageOf } from '../../core/errors.ts'
 import { batchBytesMax } from '../../core/limits.ts'
 import type { Timers } from '../../core/ports.ts'
 import { areFilesDamaged, hasMetFullDisk, isTransient } from './damage.ts'
-import { type DatabaseOperation, operationBytes } from './database.ts'
+import { bytesInTables, type DatabaseOperation, operationBytes } from './database.ts'
 
 export interface BatchReport {
   readonly operations: number
@@ -13,8 +13,8 @@ export interface BatchReport {
 export interface GroupCommitOptions {
   readonly write: (operations: DatabaseOperation[]) => Promise<void>
   readonly timers: Timers
-  /** Bytes that may wait to be written before further writes are refused. */
-  readonly pendingBytesMax: () => number
+  /** Bytes that may wait to be written before further writes are refused, if `fileBytes` of them go to value files. */
+  readonly pendingBytesMax: (fileBytes: number) => number
   /** Called after a batch is written, before its promise resolves. */
   readonly onBatch: (report: BatchReport) => void
   /** Called once, when a batch fails. All unwritten operations are lost. */
@@ -26,6 +26,7 @@ interface Batch {
   readonly durable: PromiseWithResolvers<void>
   bytes: number
   largeBytes: number
+  fileBytes: number
 }
 
 /**
@@ -40,6 +41,8 @@ export class GroupCommit {
   #pendingBytes = 0
   /** The part of the pending bytes that is in large operations. */
   #largeBytes = 0
+  /** The part of the other pending bytes that goes to value files. */
+  #fileBytes = 0
   #failure: AnnealError | null = null
 
   constructor(options: GroupCommitOptions) {
@@ -59,12 +62,12 @@ export class GroupCommit {
    * refused. See `isBacklogged`.
    */
   get hasRoom(): boolean {
-    return this.#pendingBytes - this.#largeBytes < this.#options.pendingBytesMax()
+    return this.#pendingBytes - this.#largeBytes < this.#options.pendingBytesMax(this.#fileBytes)
   }
 
   /** Whether a large write should wait for `written`. It need not if `checkRoom` refuses it anyway. */
   get isBacklogged(): boolean {
-    return this.hasRoom && this.#pendingBytes >= this.#options.pendingBytesMax()
+    return this.hasRoom && this.#pendingBytes >= this.#options.pendingBytesMax(this.#fileBytes)
   }
 
   /** Errors: `overloaded` if too many bytes are pending; the failure of an earlier batch. */
@@ -85,9 +88,12 @@ export class GroupCommit {
       batch.operations.push(operation)
       batch.bytes += bytes
       this.#pendingBytes += bytes
-      if (bytes <= batchBytesMax) continue
-      batch.largeBytes += bytes
-      this.#largeBytes += bytes
+      const largeBytes = bytes > batchBytesMax ? bytes : 0
+      batch.largeBytes += largeBytes
+      this.#largeBytes += largeBytes
+      const fileBytes = largeBytes > 0 ? 0 : bytes - bytesInTables(operation)
+      batch.fileBytes += fileBytes
+      this.#fileBytes += fileBytes
     }
     return batch.durable.promise
   }
@@ -111,7 +117,7 @@ export class GroupCommit {
     const durable = Promise.withResolvers<void>()
     // A failed batch without a waiter must not be an unhandled rejection.
     durable.promise.catch(() => {})
-    const batch: Batch = { operations: [], durable, bytes: 0, largeBytes: 0 }
+    const batch: Batch = { operations: [], durable, bytes: 0, largeBytes: 0, fileBytes: 0 }
     this.#open = batch
     if (this.#writing === null) this.#options.timers.atEndOfTick(() => this.#writeNext())
     return batch
@@ -133,6 +139,7 @@ export class GroupCommit {
     this.#writing = null
     this.#pendingBytes -= batch.bytes
     this.#largeBytes -= batch.largeBytes
+    this.#fileBytes -= batch.fileBytes
     assert(this.#pendingBytes === (this.#open?.bytes ?? 0), 'only the open batch is still pending')
     this.#options.onBatch({ operations: batch.operations.length, bytes: batch.bytes })
     batch.durable.resolve()

@@ -109,13 +109,15 @@ class IndebtedCluster extends SimCluster {
 }
 
 const deepDebt = [0, 1100, 9000, 0]
+/** Without value files, large values reach the tables and use up the rate. */
+const withoutFiles = [`cluster.maxFeatureLevel=${valueFilesLevel - 1}`]
 
 for (const [where, nodes, id] of [
   ['the coordinator', 1, 'n1'],
   ['another replica', 3, 'n3']
 ] as const) {
   test(`when ${where} is behind, a flood of writes is stored or refused but never times out`, async () => {
-    const cluster = new IndebtedCluster(nodes)
+    const cluster = new IndebtedCluster(nodes, withoutFiles)
     assert.ok(await cluster.start())
     cluster.stats.set(id, statsOf(11, deepDebt))
     await cluster.time.advance(200)
@@ -200,9 +202,23 @@ test('writes are refused while a batch hangs on the disk', async () => {
   await cluster.settle(first)
 })
 
+test('values that go to files are taken while the tables are behind', async () => {
+  const cluster = new IndebtedCluster(1)
+  assert.ok(await cluster.start())
+  await cluster.settle(cluster.put('first', 1, 'all'))
+  cluster.stats.set('n1', statsOf(11, deepDebt))
+  await cluster.time.advance(2000)
+  // The tables take about 100 KB a second.
+  const puts = Array.from({ length: 40 }, (_, i) => cluster.put(`k${i}`, 50_000, 'all'))
+  const results = await cluster.settle(Promise.allSettled(puts))
+  assert.deepEqual(
+    results.filter(({ status }) => status === 'rejected'),
+    []
+  )
+})
+
 test('hints get a small share of the rate while their target slows the writes of clients', async () => {
-  // Without value files, the large values reach the tables and use up the rate.
-  const cluster = new IndebtedCluster(3, [`cluster.maxFeatureLevel=${valueFilesLevel - 1}`])
+  const cluster = new IndebtedCluster(3, withoutFiles)
   assert.ok(await cluster.start())
   const hints = () => cluster.nodeAt(0).handoff.store.countFor('n3')
   cluster.stats.set('n3', statsOf(12, deepDebt))
