@@ -3,6 +3,7 @@
 import { latin1Of, noBytes } from '../../core/bytes.ts'
 import { valueFilesLevel } from '../../core/feature-level.ts'
 import { batches, sumOf } from '../../core/lists.ts'
+import { forEachAtOnce } from '../../core/waiting.ts'
 import { Mutex } from '../counts/mutex.ts'
 import type { Database, DatabaseOperation, LargeValues, Place } from '../rows/database.ts'
 import { isValueRowKey } from '../rows/keys.ts'
@@ -22,6 +23,8 @@ export interface Move {
 
 /** A row that is deleted may hold a value itself, so few are looked up at once. */
 const lookupsAtOnce = 16
+/** A commit queues behind the reads in the thread pool, so one call keeps few of them in flight. */
+const readsAtOnce = 8
 
 /**
  * Wraps a database, so that the row of a large value holds only its place in a file. `getMany` returns the value, and a slice
@@ -138,7 +141,10 @@ export class ValueFiles implements LargeValues {
 
   async #getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]> {
     const rows = await this.rows.getMany(keys)
-    return Promise.all(keys.map((key, i) => this.#valueOf(key, rows[i])))
+    await forEachAtOnce(keys.entries(), Math.min(keys.length, readsAtOnce), async ([i, key]) => {
+      rows[i] = await this.#valueOf(key, rows[i])
+    })
+    return rows
   }
 
   /** Returns what the row would hold without files. A damaged value has no bytes, so it fails its checksum. */
