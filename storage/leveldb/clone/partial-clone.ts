@@ -1,7 +1,7 @@
 /** The receiver's side of a clone. See docs/decisions/0112-clone.md. */
 
 import { createWriteStream } from 'node:fs'
-import { mkdir, open, readdir, readFile, rename, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { DecodeError } from '../../../core/errors.ts'
@@ -13,8 +13,8 @@ import { clonedFromFile, databasePathsIn, removeAll } from '../database-director
 import { checkFiles } from '../files/check-files.ts'
 import { checkTable } from '../files/check-table.ts'
 import { corruption } from '../files/checksum.ts'
-import { DiskFiles, valuesFolder } from '../files/disk-files.ts'
-import { syncDirectory } from '../files/sync-directory.ts'
+import { DiskFiles, syncDatabaseNames, valuesFolder } from '../files/disk-files.ts'
+import { syncDirectory, syncFile } from '../files/sync-directory.ts'
 import { syncedFileName } from '../files/synced-file.ts'
 import { openLevel } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
@@ -78,11 +78,6 @@ export class PartialClone {
     return paths.filter((path) => path !== valuesFolder)
   }
 
-  async #syncNames(): Promise<void> {
-    await syncDirectory(join(this.#directory, valuesFolder))
-    await syncDirectory(this.#directory)
-  }
-
   /** Deletes all files but the tables that the twin still has. Those of another opening go too, whatever their names. */
   async beginRound(node: string, { opening, tables }: RoundHead): Promise<void> {
     await mkdir(join(this.#directory, valuesFolder), { recursive: true, mode: 0o700 })
@@ -91,7 +86,7 @@ export class PartialClone {
     const kept = new Set([sourceFile, ...live.map(({ name }) => name)])
     for (const path of await this.#paths())
       if (!kept.has(basename(path))) await removeAll(join(this.#directory, path))
-    await this.#syncNames()
+    await syncDatabaseNames(this.#directory)
     const newestOf = (ofValues: boolean) =>
       tables
         .filter(({ name }) => isValueFile(name) === ofValues)
@@ -175,7 +170,7 @@ export class PartialClone {
     await removeAll(damagedMark)
     await removeOpeningMark(this.#data)
     await syncDirectory(this.#data)
-    await this.#syncNames()
+    await syncDatabaseNames(this.#directory)
     await rename(this.#directory, database)
     await syncDirectory(this.#data)
     await removeAll(join(database, sourceFile))
@@ -185,8 +180,7 @@ export class PartialClone {
 /** Gives a received file its name. A table is verified first, because a compaction would give a damaged block new checksums. A value keeps its own. */
 async function store(path: string, size: number): Promise<void> {
   const part = `${path}.part`
-  const file = await open(part)
-  await file.sync().finally(() => file.close())
+  await syncFile(part)
   if (path.endsWith('.ldb')) await checkTable(part, size)
   await rename(part, path)
 }

@@ -34,6 +34,12 @@ function valueFilePath(database: string, number: number): string {
   return join(database, valuesFolder, valueFileName(number))
 }
 
+/** Makes the names of a database's files durable, including those of its value files. */
+export async function syncDatabaseNames(database: string): Promise<void> {
+  await syncDirectory(join(database, valuesFolder))
+  await syncDirectory(database)
+}
+
 /** The value files of a database on a real disk. The folder exists only from the first file on. */
 export class DiskFiles implements Files {
   readonly fileBytes: number
@@ -78,9 +84,8 @@ export class DiskFiles implements Files {
     }
   }
 
-  async syncNames(): Promise<void> {
-    await syncDirectory(join(this.#database, valuesFolder))
-    await syncDirectory(this.#database)
+  syncNames(): Promise<void> {
+    return syncDatabaseNames(this.#database)
   }
 
   async read(number: number, offset: number, into: Buffer): Promise<Buffer> {
@@ -105,7 +110,7 @@ export class DiskFiles implements Files {
     await Promise.all(this.#closing)
   }
 
-  /** Level 1 leaves about a third of JSON. With a chunk of the full size, the work is one job of the thread pool. */
+  /** Level 1 already leaves less of JSON than LevelDB's Snappy. With a chunk of the full size, the work is one job of the thread pool. */
   compress(value: Buffer): Promise<Buffer> {
     const params = { [constants.ZSTD_c_compressionLevel]: 1 }
     return compress(value, { params, pledgedSrcSize: value.length, chunkSize: value.length })

@@ -6,9 +6,9 @@ import { isDamage } from '../../rows/damage.ts'
 import { isObjectRowKey } from '../../rows/keys.ts'
 import { removeAll } from '../database-directory.ts'
 import { survivesSalvage } from '../derived-rows.ts'
-import { valueFileNumbers, valuesFolder } from '../files/disk-files.ts'
+import { syncDatabaseNames, valueFileNumbers, valuesFolder } from '../files/disk-files.ts'
 import { readLevelManifest } from '../files/manifest.ts'
-import { syncDirectory } from '../files/sync-directory.ts'
+import { syncFile } from '../files/sync-directory.ts'
 import { dataFiles, type LevelDb, newestOf, openFiles } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
 
@@ -82,8 +82,7 @@ async function refuseOutdatedManifest(directory: string): Promise<void> {
 async function linkValueFiles(from: string, to: string): Promise<void> {
   if ((await valueFileNumbers(from)).length === 0) return
   await linkFiles(join(from, valuesFolder), join(to, valuesFolder), [])
-  await syncDirectory(join(to, valuesFolder))
-  await syncDirectory(to)
+  await syncDatabaseNames(to)
 }
 
 /**
@@ -106,8 +105,7 @@ async function linkFiles(from: string, to: string, leftOut: readonly string[]): 
 
 async function copySynced(source: string, target: string): Promise<void> {
   await copyFile(source, target)
-  const copy = await open(target)
-  await copy.sync().finally(() => copy.close())
+  await syncFile(target)
 }
 
 async function repair(directory: string): Promise<void> {

@@ -41,7 +41,7 @@ export class SimFiles {
   fileBytes = 16 * 1024
   /** Appends fail once the files have this size together. */
   capacityBytes = Infinity
-  /** Each removal is immediate. Reads take up to this much longer, and see the file as it is at their end. */
+  /** Reads take up to this much longer, and see the file as it is at their end. */
   slowReadMs = 0
   /** Called before a file is created. */
   onCreate: (number: number) => void = () => {}
