@@ -11,14 +11,16 @@ import { assertWhole, metricOf, Overwrites, smallFiles, valueFilesOf } from './o
 const kills = Number(process.env['KILLS'] ?? 200)
 const set = [...smallFiles, 'repair.intervalMs=1000', 'cluster.heartbeatMs=200']
 
-test(`every acknowledged value survives ${kills} kills, a third of them of all nodes`, async (t) => {
+test(`every acknowledged value survives ${kills} kills, a third of them of all nodes`, {
+  timeout: kills * 20_000
+}, async (t) => {
   const cluster = await ClusterProcess.start({ set })
   t.after(() => cluster.stop())
   const load = await Overwrites.fill(cluster, 100)
   let movedBytes = 0
   await load.during(async () => {
     for (let kill = 1; kill <= kills; kill++) {
-      await sleep(randomInt(400))
+      await sleep(randomInt(400), null, { signal: t.signal })
       const victim = cluster.node(1 + randomInt(3))
       movedBytes += await metricOf(victim, 'anneal_value_files_moved_bytes_total')
       assert.equal(await metricOf(victim, 'anneal_storage_damaged_rows_total'), 0)
