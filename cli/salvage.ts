@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { amount } from '../core/wording.ts'
+import { keepFilesPrivate } from '../server/process/private-files.ts'
 import type { SalvageReport, SalvageResult } from '../storage/leveldb/salvage/salvage-database.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
 import { failedExit } from './common/exit.ts'
@@ -29,6 +30,7 @@ async function salvage(data: string): Promise<SalvageResult> {
   const { database, setAside, salvaged } = databasePathsIn(data)
   if (![database, setAside, salvaged].some((path) => existsSync(path)))
     throw failedExit(`${data} has no database: give the data directory of one node`)
+  keepFilesPrivate()
   await claimDirectory(data)
   const lock = await lockDirectory(data)
   try {
@@ -42,15 +44,20 @@ const nextSteps =
   'Start the node. It fetches what it lacks from other replicas, if there are any. Otherwise check your data, or restore a backup.'
 
 function describeResult(result: SalvageResult): string[] {
+  const { count, files } = result.lostValues
+  const lost = `Lost: ${amount(count, 'large value')} in the damaged or missing files ${files.join(', ')}.`
+  const values = count === 0 ? [] : [lost]
   switch (result.kind) {
     case 'intact':
+      if (count > 0) return [lost, 'All other files pass their checks.', nextSteps]
       return ['The files of the database pass all checks. Nothing was changed.']
     case 'resumed':
-      return ['Finished an interrupted salvage.', nextSteps]
+      return ['Finished an interrupted salvage.', ...values, nextSteps]
     case 'salvaged':
       return [
         `Rescued ${amount(result.counts.keys, 'key')}, including deleted ones.`,
         ...describeLoss(result),
+        ...values,
         `The damaged database is in ${result.original}. Delete it when you no longer need it.`,
         nextSteps
       ]

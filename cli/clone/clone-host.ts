@@ -18,6 +18,7 @@ import { tlsSettingsOf } from '../../server/config/tls-settings.ts'
 import { claimDirectory, markFeatureLevel } from '../../server/process/directory-format.ts'
 import { lockDirectory } from '../../server/process/directory-lock.ts'
 import { leastDefaultLimitOf } from '../../server/process/disk-watch.ts'
+import { keepFilesPrivate } from '../../server/process/private-files.ts'
 import { PartialClone } from '../../storage/leveldb/clone/partial-clone.ts'
 import type { RoundHead } from '../../storage/leveldb/clone/send-round.ts'
 import { databasePathsIn } from '../../storage/leveldb/database-directory.ts'
@@ -48,6 +49,7 @@ const burstMs = 250
 
 /** Clones each process of the host that has no database. No database gets its name before all are ready. */
 export async function cloneHost(flags: CloneFlags, given: Terminal): Promise<void> {
+  keepFilesPrivate()
   const { config } = new SettingsLoader(configSourcesOf(flags, given))
   const terminal = { ...given, env: withOwnCredentials(given.env, config) }
   const all = Array.from({ length: processCount(config) }, (_, i) => processNode(config, i + 1))

@@ -6,6 +6,7 @@ import type { SettingsInForce } from '../config/settings-loader.ts'
 import { prepareHeap } from './heap-options.ts'
 import { descriptors, openOutput } from './output.ts'
 import { packageRoot } from './package-root.ts'
+import { keepFilesPrivate } from './private-files.ts'
 import {
   type Assignment,
   heartbeatMs,
@@ -35,8 +36,7 @@ export async function runNodeThread(
   reload?: () => SettingsInForce
 ): Promise<number> {
   const { config, assignment } = start
-  // Makes all files of the node private, LevelDB's too. A worker thread cannot set the mask.
-  process.umask(0o077)
+  keepFilesPrivate()
   const resourceLimits = prepareHeap(config)
   const { port1: relay, port2: port } = new MessageChannel()
   const worker = new Worker(join(packageRoot, 'bin', 'anneal.js'), {

@@ -6,7 +6,8 @@ import type { Log } from '../../core/ports.ts'
 import { rootMessage } from '../rows/damage.ts'
 import { type OpenedStorage, openWithValueFiles } from '../values/open-values.ts'
 import { checkFiles } from './files/check-files.ts'
-import { DiskFiles } from './files/disk-files.ts'
+import { corruption } from './files/checksum.ts'
+import { DiskFiles, valuesFolder } from './files/disk-files.ts'
 import { syncDirectory } from './files/sync-directory.ts'
 import { openSyncedFile } from './files/synced-file.ts'
 import { dataFiles, openLevel } from './level.ts'
@@ -78,10 +79,26 @@ export class DatabaseDirectory {
     const mark = await openSyncedFile(this.#data, this.#log)
     const close = () => level.close().finally(mark.close)
     const files = new DiskFiles(directory, this.#options)
-    return openWithValueFiles({ ...level, close }, files, mark, this.#log).catch(async (thrown) => {
-      await close()
-      throw thrown
-    })
+    const checkLoss = (loss: string) => this.#checkLostValues(loss)
+    return openWithValueFiles({ ...level, close }, files, mark, this.#log, checkLoss).catch(
+      async (thrown) => {
+        await close()
+        throw thrown
+      }
+    )
+  }
+
+  /**
+   * Lets a start go on without a value file only if other replicas have its values. The node deletes the rows of the values that no
+   * replica has, so putting the file back later would not help. If the whole folder is gone, a copy has probably left it out on all nodes.
+   */
+  #checkLostValues(loss: string): void {
+    const folder = join(this.directory, valuesFolder)
+    if (!existsSync(this.#paths.replicatedMark)) {
+      const message = `${loss}, and may have held the only copy of some values. Nothing was changed. Put it back into ${folder}, or restore a backup into an empty data directory. To go on without those values, run \`anneal salvage --data ${this.#data}\``
+      throw new AnnealError('internal', message)
+    }
+    if (!existsSync(folder)) throw corruption(folder, 'the folder of the value files is missing')
   }
 
   /** Whether the node has set a database aside and still lacks data of it. Such a node must not found a cluster. */

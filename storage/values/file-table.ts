@@ -9,6 +9,7 @@ import {
   valueFilesRange
 } from '../rows/keys.ts'
 import { decodeSealed, encodeSealed } from '../rows/row-codec.ts'
+import { valueFileName } from './files.ts'
 
 /** What the row of a file says. It is written in each batch that names a place in the file, or kills one. */
 interface FileRow {
@@ -61,8 +62,11 @@ export class FileTable {
   #adopt(number: number, size: number | undefined, row: FileRow | null): void {
     this.#next = Math.max(this.#next, number + 1)
     // The mover deletes a file without live records before it deletes its row.
-    if (row !== null && row.liveBytes > 0 && (size ?? 0) < row.syncedBytes)
-      this.loss = `the value file ${number} has ${size ?? 'none'} of its ${row.syncedBytes} bytes`
+    if (row !== null && row.liveBytes > 0 && (size ?? 0) < row.syncedBytes) {
+      const state =
+        size === undefined ? 'is missing' : `has ${size} of its ${row.syncedBytes} bytes`
+      this.loss = `the value file ${valueFileName(number)} ${state}`
+    }
     if (size === undefined) this.#changed.add(number)
     else {
       const counts = row ?? { syncedBytes: 0, liveBytes: size }

@@ -25,3 +25,7 @@ export interface NewFile {
   sync(): Promise<void>
   close(): Promise<void>
 }
+
+export function valueFileName(number: number): string {
+  return `${String(number).padStart(6, '0')}.values`
+}

@@ -11,15 +11,17 @@ export interface OpenedStorage extends OpenedDatabase {
 
 /**
  * Checks that a database has all its synced batches and values, and returns it with its files. The files lie above the chain of
- * batches, so that it also notices a lost batch of the mover.
+ * batches, so that it also notices a lost batch of the mover. `checkLoss` may refuse a short or missing file, before anything is changed.
  */
 export async function openWithValueFiles(
   disk: Database,
   files: Files,
   mark: SyncedMark,
-  log: Log
+  log: Log,
+  checkLoss: (loss: string) => void = () => {}
 ): Promise<OpenedStorage> {
   const table = await FileTable.load(disk, await files.list())
+  if (table.loss !== null) checkLoss(table.loss)
   const chain = await openBatchChain(disk, mark, log, table.loss)
   const values = new ValueFiles(chain.database, files, table)
   if (chain.isSalvaged && table.hasBegun) {

@@ -3,13 +3,9 @@
 import { type FileHandle, open, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { AnnealError, codeOf } from '../../../core/errors.ts'
+import { valueFileName } from '../../values/files.ts'
 import { databasePathsIn } from '../database-directory.ts'
-import {
-  unlessMissing,
-  valueFileName,
-  valueFileNumbers,
-  valuesFolder
-} from '../files/disk-files.ts'
+import { unlessMissing, valueFileNumbers, valuesFolder } from '../files/disk-files.ts'
 import { readLevelManifest } from '../files/manifest.ts'
 import { readSyncedNumber } from '../files/synced-file.ts'
 import { dataFiles } from '../level.ts'

@@ -7,7 +7,7 @@ import { noBytes } from '../../../core/bytes.ts'
 import { codeOf } from '../../../core/errors.ts'
 import { mebi } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/lists.ts'
-import type { Files, NewFile } from '../../values/files.ts'
+import { type Files, type NewFile, valueFileName } from '../../values/files.ts'
 import { type LevelOptions, valueFilesMin } from '../level-options.ts'
 import { syncDirectory } from './sync-directory.ts'
 
@@ -15,13 +15,11 @@ import { syncDirectory } from './sync-directory.ts'
 export const valuesFolder = 'values'
 
 const fileBytesMax = 32 * mebi
+/** A file is opened anew after this time, because an open one stays readable after someone has deleted it. */
+const handleMsMax = 10_000
 
 const compress = promisify(zstdCompress)
 const decompress = promisify(zstdDecompress)
-
-export function valueFileName(number: number): string {
-  return `${String(number).padStart(6, '0')}.values`
-}
 
 /** Lists the numbers of a database's value files, in ascending order. */
 export async function valueFileNumbers(database: string): Promise<number[]> {
@@ -53,7 +51,11 @@ export class DiskFiles implements Files {
     // A small disk has a small write buffer. Its reserve holds twelve of those, and so the rewrite of a file (rule 10).
     this.fileBytes = Math.min(fileBytesMax, writeBufferBytes)
     const max = Math.max(valueFilesMin, maxValueFiles)
-    this.#handles = new LRUCache({ max, dispose: (handle) => this.#close(handle) })
+    this.#handles = new LRUCache({
+      max,
+      ttl: handleMsMax,
+      dispose: (handle) => this.#close(handle)
+    })
   }
 
   async list(): Promise<Map<number, number>> {

@@ -89,7 +89,11 @@ async function linkValueFiles(from: string, to: string): Promise<void> {
  * Gives LevelDB a directory of its own with the same files. Hard links are safe, because it modifies no table, log or
  * manifest that exists.
  */
-async function linkFiles(from: string, to: string, leftOut: readonly string[]): Promise<void> {
+export async function linkFiles(
+  from: string,
+  to: string,
+  leftOut: readonly string[]
+): Promise<void> {
   await mkdir(to, { recursive: true })
   const entries = await readdir(from, { withFileTypes: true })
   const unwanted = new Set(['LOCK', 'LOG', 'LOG.old', ...leftOut])

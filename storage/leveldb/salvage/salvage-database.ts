@@ -14,6 +14,7 @@ import { checkTable } from '../files/check-table.ts'
 import { syncDirectory } from '../files/sync-directory.ts'
 import { dataFiles } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
+import { checkValues, type LostValues } from './check-values.ts'
 import {
   type CopyCounts,
   type CopyOutcome,
@@ -21,8 +22,10 @@ import {
   scratchDirectoryOf
 } from './copy-readable-rows.ts'
 
-export type SalvageResult =
-  /** The database has no damage, and nothing was changed. */
+export type SalvageResult = RowsResult & { readonly lostValues: LostValues }
+
+type RowsResult =
+  /** LevelDB's files have no damage, and stay as they are. */
   | { readonly kind: 'intact' }
   /** An earlier salvage had copied the rows, and this one has put its result in place. */
   | { readonly kind: 'resumed' }
@@ -58,6 +61,11 @@ const options: LevelOptions = {
  */
 export async function salvageDatabase(data: string): Promise<SalvageResult> {
   const paths = databasePathsIn(data)
+  const result = await salvageRows(data, paths)
+  return { ...result, lostValues: await checkValues(paths.database, options) }
+}
+
+async function salvageRows(data: string, paths: DatabasePaths): Promise<RowsResult> {
   if (existsSync(paths.salvaged)) {
     await installSalvaged(data, paths)
     return { kind: 'resumed' }

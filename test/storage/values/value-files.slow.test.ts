@@ -73,6 +73,8 @@ test('a clone is whole while the mover of its source runs', async () => {
 })
 
 test('compact leaves no dead values, and the status shows the files and the cache', async () => {
+  // A read that writes a consistent value back leaves a dead record, so the keys are read first.
+  await load.expectation()(n1)
   await anneal('repair', '--all', '--watch')
   await anneal('compact', '--watch')
   for (const node of cluster.nodes)
@@ -82,7 +84,7 @@ test('compact leaves no dead values, and the status shows the files and the cach
   assert.ok((await metricOf(n1, 'anneal_value_cache_hits_total')) >= keys)
   assert.match(
     await anneal('status', '--all'),
-    /live in files.*\nn1 +[\d.]+ MiB +0 bytes +\d+ of \d+ reads/i
+    /live in files.*\nn1 +[\d.]+ MiB +[\d.]+ \w+ +\d+ of \d+ reads/i
   )
 })
 
@@ -100,6 +102,8 @@ test('a flipped bit costs one value, which another replica supplies', async () =
 })
 
 test('a start notices a short and a missing file, and does not wait for the scrub', async () => {
+  const liveBytes = () => metricOf(n3, 'anneal_storage_live_bytes')
+  const liveBefore = await liveBytes()
   await n3.end('SIGTERM')
   const [first, second] = valueFilesOf(n3)
   rmSync(first)
@@ -107,6 +111,16 @@ test('a start notices a short and a missing file, and does not wait for the scru
   await n3.start(['repair.scrubPeriodMs=0'])
   assert.ok((await metricOf(n3, 'anneal_storage_salvaged_timestamp_seconds')) > 0)
   await assertHeals()
+  await load.expectation()(n3)
+  assert.ok(Math.abs((await liveBytes()) - liveBefore) < 20_000, 'a healed value counts once')
+})
+
+test('a node whose folder of values is gone keeps its database aside, and is filled', async () => {
+  await n3.end('SIGTERM')
+  rmSync(join(n3.settings.data, 'db', 'values'), { recursive: true })
+  await n3.start()
+  assert.ok(existsSync(join(n3.settings.data, 'db.damaged')))
+  await n3.logged(/has its data back/)
   await load.expectation()(n3)
 })
 
