@@ -27,3 +27,21 @@ test('bench wide completes work through each interface, in Anneal and in a basel
     rows.map((row) => `${row} Anneal,baseline`)
   )
 })
+
+test('bench wide runs a control, and counts the allocations of each source file', async () => {
+  const flags =
+    '--rows http-put --sizes 300 --no-etcd --keys 100 --turns 1 --warmup-seconds 0 --json'
+  const more = ['--allocations', '--control', '--baseline', program]
+  const { code, stdout, stderr } = await runBench('wide', ...flags.split(' '), ...more)
+  assert.equal(code, 0, stderr)
+  const { reports }: WideReport = JSON.parse(stdout)
+  const counts = reports.flatMap(({ allocations }) => allocations)
+  assert.deepEqual(
+    counts.map(({ store }) => store),
+    ['Anneal', 'baseline', 'control']
+  )
+  for (const { bytes, bySource } of counts) {
+    const own = new Map(bySource).get('storage/versions/object-codec.ts') ?? 0
+    assert.ok(own > 0 && own < bytes, `${own} of ${bytes} bytes`)
+  }
+})

@@ -9,7 +9,6 @@ export function registerCompareBench(bench: Command): void {
   const command = bench
     .command('compare')
     .description('measure Anneal, etcd, Valkey and Cassandra in turns')
-    .option('--baseline <program>', 'also measure the bin/anneal.js of another checkout')
     .option('--etcd <program>', 'the etcd server', 'etcd')
     .option('--valkey <program>', 'the Valkey server', 'valkey-server')
     .option('--jars <dir>', 'the jar files of Cassandra 5; without them, it is not measured')

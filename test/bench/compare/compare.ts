@@ -1,11 +1,10 @@
-import { resolve } from 'node:path'
 import { sum } from '../../../core/lists.ts'
 import type { Watcher } from '../cluster.ts'
 import { addErrors, type RunReport } from '../measure-run.ts'
 import { waitUntilIdle } from '../process-cpu.ts'
 import { withAnnealStore } from './anneal-store.ts'
 import { withCassandraStore } from './cassandra-store.ts'
-import { type GoGenerator, withGenerator } from './go-generator.ts'
+import { withGenerator } from './go-generator.ts'
 import { withOtherStores } from './other-stores.ts'
 import { type ComparedWorkload, type CompareOptions, keysOf, type Store } from './store.ts'
 import { runInTurns } from './turns.ts'
@@ -22,10 +21,10 @@ const settlingMs = 20_000
  */
 export function runCompareBenchmark(options: CompareOptions, watcher: Watcher) {
   return withGenerator(options.directory, watcher, (generator, folder) =>
-    withAnnealStores(options, generator, watcher, (ours) =>
+    withAnnealStore('Anneal', options, generator, watcher, (ours) =>
       withOtherStores(options, folder, generator, watcher, async (others) => {
         const compareWith = (...more: Store[]) =>
-          compareStores([...ours, ...others.stores, ...more], options, watcher)
+          compareStores([ours, ...others.stores, ...more], options, watcher)
         const reports = await (options.jars === undefined
           ? compareWith()
           : withCassandraStore(options.jars, options, generator, watcher, compareWith))
@@ -33,22 +32,6 @@ export function runCompareBenchmark(options: CompareOptions, watcher: Watcher) {
       })
     )
   )
-}
-
-/** Runs `work` on a cluster of this checkout, and on one of the baseline if there is one. */
-function withAnnealStores<T>(
-  options: CompareOptions,
-  generator: GoGenerator,
-  watcher: Watcher,
-  work: (stores: readonly Store[]) => Promise<T>
-): Promise<T> {
-  return withAnnealStore('Anneal', options, generator, watcher, (current) => {
-    if (options.baseline === undefined) return work([current])
-    const older = { ...options, program: resolve(options.baseline) }
-    return withAnnealStore('baseline', older, generator, watcher, (baseline) =>
-      work([current, baseline])
-    )
-  })
 }
 
 async function compareStores(

@@ -23,8 +23,6 @@ export interface CompareOptions extends ClusterOptions {
   readonly keys: number
   readonly connections: number
   readonly valueBytes: number
-  /** The `bin/anneal.js` of another checkout, which is measured as a further store. */
-  readonly baseline?: string
   /** The programs of the other stores, as paths or as names on the PATH. */
   readonly etcd: string
   readonly valkey: string

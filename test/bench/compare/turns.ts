@@ -12,7 +12,7 @@ export interface TurnOptions {
 /** The longest wait for the background work of a store after its turn. */
 const settlingMs = 2000
 
-/** Warms up each store in turn 0, and runs the other turns in a rotating order. The ratios compare the first store with each store. */
+/** Warms up each store in turn 0, and runs the other turns in changing order. The ratios compare the first store with each store. */
 export async function runInTurns<Side extends { name: string; pids: readonly number[] }>(
   label: string,
   stores: readonly Side[],
@@ -25,7 +25,10 @@ export async function runInTurns<Side extends { name: string; pids: readonly num
     progress(`${label}: ${turn === 0 ? 'warming up' : `turn ${turn} of ${options.turns}`}`)
     const durationMs = 1000 * (turn === 0 ? options.warmupSeconds : options.seconds)
     const first = turn % sides.length
-    for (const { store, runs } of [...sides.slice(first), ...sides.slice(0, first)]) {
+    const rotated = [...sides.slice(first), ...sides.slice(0, first)]
+    // Otherwise each of three stores would mostly follow the same one.
+    if (sides.length > 2 && Math.floor(turn / sides.length) % 2 === 1) rotated.reverse()
+    for (const { store, runs } of rotated) {
       runs.push(await run(store, turn, durationMs))
       if (durationMs > 0) await waitUntilIdle(store.pids, settlingMs, signal)
     }

@@ -15,6 +15,11 @@ export function registerWideBench(bench: Command): void {
     .command('wide')
     .description('measure each feature through each interface, beside a baseline and etcd')
     .option('--baseline <program>', 'also measure the bin/anneal.js of another checkout')
+    .option('--control', 'also measure a second copy of the baseline, which shows the noise')
+    .option(
+      '--allocations',
+      'after the turns, count the bytes that a key allocates, by source file'
+    )
     .option('--etcd <program>', 'the etcd server', 'etcd')
     .option('--no-etcd', 'leave out etcd')
     .option('--python <program>', 'a Python with the dependencies of the client', python)

@@ -10,6 +10,7 @@ import { fillInBatches, keysPerBatch } from '../batch-fill.ts'
 import { type Cluster, type Watcher, withCluster } from '../cluster.ts'
 import type { GoGenerator } from '../compare/go-generator.ts'
 import { startEtcd } from '../compare/other-stores.ts'
+import { probeEnvironment } from './allocations.ts'
 import { fillCollections } from './redis-driver.ts'
 import type { DataSet } from './rows.ts'
 import { keysIn, type ScheduleOptions, type Stage } from './schedule.ts'
@@ -56,7 +57,10 @@ export async function withAnnealSide<T>(
   const options = {
     program,
     directory: folder,
-    environment: stage.nodes === 'uncached' ? { ANNEAL_STORAGE__ROW_CACHE_BYTES: '0' } : {},
+    environment: {
+      ...(stage.nodes === 'uncached' && { ANNEAL_STORAGE__ROW_CACHE_BYTES: '0' }),
+      ...(setting.options.allocations && probeEnvironment(setting.folder))
+    },
     firstNodeEnvironment: { ANNEAL_REDIS__LISTEN: redisAddress }
   }
   return withCluster(options, watcher, async (nodes) => {

@@ -4,7 +4,8 @@ import { addErrors } from '../measure-run.ts'
 import type { RowReport, WideReport } from './wide.ts'
 
 const gapsShown = 8
-const others = ['baseline', 'etcd']
+const sourcesShown = 30
+const others = ['baseline', 'control', 'etcd']
 
 const labelOf = (report: RowReport) =>
   `${report.row} ${report.valueBytes === null ? '' : `${showNumber(report.valueBytes)} B`}`.trim()
@@ -14,7 +15,7 @@ const show = (figure: Spread | null | undefined, digits: number) =>
 
 /** Formats a line for each row, then the failed requests, and last the worst gaps. */
 export function formatWideReport({ seed, skipped, reports }: WideReport): string {
-  const names = ['Anneal', ...others]
+  const names = ['Anneal', 'baseline', 'etcd']
   const lines = reports.map((report) =>
     row(labelOf(report), [
       show(resultOf(report, 'Anneal')?.opsPerSecond, 1),
@@ -33,6 +34,7 @@ export function formatWideReport({ seed, skipped, reports }: WideReport): string
     row(`medians, seed ${seed}`, [
       'per second',
       '/ baseline',
+      '/ control',
       '/ etcd',
       'CPU us',
       'baseline CPU',
@@ -40,8 +42,19 @@ export function formatWideReport({ seed, skipped, reports }: WideReport): string
     ]),
     ...lines,
     ...[...skipped, ...failures].map((note) => `${note}\n`),
+    ...reports.map(formatAllocations),
     ...others.map((name) => formatGaps(reports, name))
   ].join('')
+}
+
+function formatAllocations(report: RowReport): string {
+  const blocks = report.allocations.map(({ store, bytes, bySource }) => {
+    const lines = bySource
+      .slice(0, sourcesShown)
+      .map(([name, own]) => `${showNumber(own).padStart(10)}  ${name}\n`)
+    return `\n${labelOf(report)} allocates ${showNumber(bytes)} bytes for a key in ${store}\n${lines.join('')}`
+  })
+  return blocks.join('')
 }
 
 function formatGaps(reports: readonly RowReport[], name: string): string {
@@ -59,6 +72,9 @@ function formatGaps(reports: readonly RowReport[], name: string): string {
 export function wideErrorsOf({ reports }: WideReport): ErrorCounts {
   const results = reports.flatMap(({ stores }) => stores)
   return addErrors(
-    results.filter(({ store, opsPerSecond }) => store !== 'baseline' || opsPerSecond?.max !== 0)
+    results.filter(
+      ({ store, opsPerSecond }) =>
+        !['baseline', 'control'].includes(store) || opsPerSecond?.max !== 0
+    )
   )
 }

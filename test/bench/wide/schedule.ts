@@ -8,6 +8,8 @@ export interface ScheduleOptions {
   readonly seed: number
   readonly keys: number
   readonly connections?: number
+  /** Whether the nodes count what they allocate. */
+  readonly allocations?: boolean
 }
 
 /** The rows that share their nodes and the size of their values. */

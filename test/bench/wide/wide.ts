@@ -10,6 +10,7 @@ import { type GoPlan, measureProgram, withGenerator } from '../compare/go-genera
 import { runInTurns, type TurnOptions } from '../compare/turns.ts'
 import { measureRun, type RunReport } from '../measure-run.ts'
 import { waitUntilIdle } from '../process-cpu.ts'
+import { countAllocations } from './allocations.ts'
 import { measureClient } from './client-driver.ts'
 import { measureCommand } from './command-driver.ts'
 import { type Setting, type Side, withAnnealSide, withEtcdSide } from './nodes.ts'
@@ -20,6 +21,8 @@ import { loadOf, type ScheduleOptions, stagesOf } from './schedule.ts'
 export interface WideOptions extends ClusterOptions, ScheduleOptions, TurnOptions {
   /** The `bin/anneal.js` of another checkout. */
   readonly baseline?: string
+  /** Whether a second copy of the baseline runs too. */
+  readonly control?: boolean
   /** The program of etcd, or false to leave it out. */
   readonly etcd: string | false
   readonly python: string
@@ -68,11 +71,17 @@ function measureStage(setting: Setting, options: WideOptions): Promise<RowReport
     etcd !== false && setting.stage.rows.some((row) => row.etcd !== undefined)
       ? withEtcdSide(etcd, setting, (side) => measureRows([...sides, side], setting, options))
       : measureRows(sides, setting, options)
-  return withAnnealSide('Anneal', program, setting, (ours) =>
-    baseline === undefined
-      ? addEtcd(ours)
-      : withAnnealSide('baseline', resolve(baseline), setting, (older) => addEtcd(ours, older))
-  )
+  const programs = Object.entries({
+    Anneal: program,
+    ...(baseline !== undefined && { baseline }),
+    ...(baseline !== undefined && options.control && { control: baseline })
+  })
+  const addNext = (...sides: Side[]): Promise<RowReport[]> => {
+    const [name, path] = programs[sides.length] ?? []
+    if (name === undefined || path === undefined) return addEtcd(...sides)
+    return withAnnealSide(name, resolve(path), setting, (side) => addNext(...sides, side))
+  }
+  return addNext()
 }
 
 async function measureRows(sides: readonly Side[], setting: Setting, options: WideOptions) {
@@ -85,36 +94,32 @@ async function measureRows(sides: readonly Side[], setting: Setting, options: Wi
     const load = loadOf(row, valueBytes, options)
     const warmupSeconds = options.warmupSeconds * (index === 0 ? firstWarmups : 1)
     const label = row.sizes === 'none' ? row.name : `${row.name} of ${valueBytes} bytes`
-    const stores = await runInTurns(
-      label,
-      able,
-      { ...options, warmupSeconds },
-      watcher,
-      (side, seed, durationMs) => {
-        const { operation, data: bucket } = row
-        const plan: GoPlan = {
-          store: side.kind,
-          addresses: side.addresses,
-          bucket,
-          operation,
-          valueBytes,
-          seed,
-          durationMs,
-          ...load
-        }
-        return measureTurn(row, side, plan, setting, options).catch((error: unknown) => {
-          watcher.signal.throwIfAborted()
-          return measureRun([], async () =>
-            loadResultOf(buildHistogram(), 0, { [messageOf(error)]: 1 })
-          )
-        })
-      }
-    )
+    const run = (side: Side, seed: number, durationMs: number) => {
+      const { operation, data: bucket } = row
+      const { kind: store, addresses } = side
+      const plan = { store, addresses, bucket, operation, valueBytes, seed, durationMs, ...load }
+      return measureTurn(row, side, plan, setting, options).catch((error: unknown) => {
+        watcher.signal.throwIfAborted()
+        return measureRun([], async () =>
+          loadResultOf(buildHistogram(), 0, { [messageOf(error)]: 1 })
+        )
+      })
+    }
+    const stores = await runInTurns(label, able, { ...options, warmupSeconds }, watcher, run)
+    const allocations = []
+    for (const side of options.allocations ? able.filter(({ kind }) => kind === 'anneal') : []) {
+      const sampled = () => run(side, options.turns + 1, 1000 * options.seconds * options.turns)
+      allocations.push({
+        store: side.name,
+        ...(await countAllocations(setting.folder, side.pids, sampled))
+      })
+    }
     reports.push({
       row: row.name,
       valueBytes: row.sizes === 'none' ? null : valueBytes,
       ...load,
-      stores
+      stores,
+      allocations
     })
   }
   return reports
