@@ -7,6 +7,10 @@ import type { Clock } from '../../core/ports.ts'
 const latencyMs = 330
 /** That time doubles in this period without departures, so that patient clients get their queue back. */
 const latencyDoublesMs = 2500
+/** From this wait on, the queue is *standing*: the node gets more requests than it finishes. */
+const standingMs = 50
+/** While the queue stands, the limit grows this many times slower. A longer queue would only make the clients leave again. */
+const standingSlowdown = 16
 /** The rates are measured over about this time. */
 const fadingMs = 500
 const overloadLastsMs = 8000
@@ -24,8 +28,9 @@ export class Overload {
   readonly #isBusy: () => boolean
   readonly #finished = new FadingCount()
   readonly #unserved = new FadingCount()
-  /** The time of the latest sign of an overload. It is null once that is over, so that other requests need not read the clock. */
+  /** The time of the latest sign of an overload, moved on by the time for which the queue has stood. It is null once that is over, so that other requests need not read the clock. */
   #signMs: number | null = null
+  #lastTickMs = 0
 
   /** `isBusy` says whether the node has so much work that it can be the reason why its clients leave. */
   constructor(clock: Clock, isBusy: () => boolean) {
@@ -43,6 +48,15 @@ export class Overload {
   /** Notes requests that have run to their end. */
   noteFinished(count: number, nowMs: number): void {
     this.#finished.add(count, nowMs)
+  }
+
+  /** Notes how long the oldest request of the queue has waited in this tick. */
+  noteTick(waitedMs: number, nowMs: number): void {
+    if (waitedMs >= standingMs && this.#signMs !== null) {
+      const sinceMs = Math.max(this.#lastTickMs, this.#signMs, nowMs - waitedMs)
+      this.#signMs += (nowMs - sinceMs) * (1 - 1 / standingSlowdown)
+    }
+    this.#lastTickMs = nowMs
   }
 
   get isPresent(): boolean {

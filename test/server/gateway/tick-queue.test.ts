@@ -94,6 +94,23 @@ test('once clients give up, the limit is what the node finishes in a third of a 
   await Promise.all(waiting)
 })
 
+test('a standing queue holds the limit without further departures, and patient clients still get it back', async () => {
+  const { own, time, fill, leave } = queueAt()
+  const waitAfter = async (ms: number) => {
+    for (const endMs = time.ms + ms; time.ms < endMs;) {
+      const waiting = fill(1)
+      time.ms += 200
+      await Promise.all(waiting)
+    }
+    return Math.round(own.overload.waitMsMax)
+  }
+  const waiting = fill(2)
+  leave(10)
+  await Promise.all(waiting)
+  assert.deepEqual([await waitAfter(0), await waitAfter(20_000)], [330, 467])
+  assert.equal(await waitAfter(110_000), Infinity)
+})
+
 test('the old requests of an overloaded queue end in one tick, and the new ones start in it', async () => {
   const { own, time, fill, leave } = queueAt()
   const old = fill(20)
