@@ -1,5 +1,6 @@
 import { constants, open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
 import { messageOf } from '../../../core/errors.ts'
 import type { Log } from '../../../core/ports.ts'
@@ -7,6 +8,8 @@ import { decodeSealed, encodeSealed } from '../../rows/row-codec.ts'
 import type { SyncedMark } from '../batch-chain.ts'
 
 export const syncedFileName = 'synced'
+/** The pause after a write. A write for each batch would take 4 % of the time of a small put. */
+const pauseMs = 20
 const sealKey = Buffer.from(syncedFileName)
 const encode = (number: number) => encodeSealed(sealKey, new ByteWriter(8).uint48(number).finish())
 
@@ -45,6 +48,7 @@ export async function openSyncedFile(
     for (let written = 0; written !== latest;) {
       written = latest
       await file?.writev([encode(written)], 0).catch(warn)
+      await sleep(pauseMs)
     }
     writing = null
   }
