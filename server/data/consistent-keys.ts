@@ -11,6 +11,7 @@ import { versionOf } from '../paxos/apply-commands.ts'
 import { type Command, type CommandReply, findReceipt, notApplied } from '../paxos/command.ts'
 import type { CommandRouter } from '../paxos/command-router.ts'
 import { comparingRead, reservedRead, sameResult, withheldBytesOf } from '../paxos/reserved-read.ts'
+import { readWithRoom } from '../process/read-with-room.ts'
 import { outOfMemory, transferMs } from '../process/request-memory.ts'
 import type { RequestRecord } from '../process/request-record.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
@@ -56,8 +57,6 @@ interface ReadReply extends CommandReply {
   readonly own?: Versions
 }
 
-/** A repeated read reserves this multiple of the value's size. Otherwise it would never catch up with a value that keeps growing. */
-const growthMargin = 1.25
 /** The dot of a version that is only shown to the client, which never sees dots. */
 const noDot = { actor: makeActor('0'.repeat(incarnationLength), 1), counter: 1 }
 
@@ -218,17 +217,15 @@ export class ConsistentKeys implements KeyService {
     const { trace } = request
     const hold = memory.partOf(request.memory)
     try {
-      for (let bytes = size; ;) {
-        const hasRoom = await hold.reserve(bytes - hold.amount, deadline.leftMs)
-        if (!hasRoom || request.caller?.isConnected === false) throw notApplied(outOfMemory(bytes))
-        const reply = await this.#commands.run(key, reservedRead(bytes, holdsLock), {
-          deadline,
-          trace
-        })
-        const grownBytes = withheldBytesOf(reply.result)
-        if (grownBytes === 0) return reply
-        bytes = Math.ceil(grownBytes * growthMargin)
-      }
+      const reply = await readWithRoom(hold, size, {
+        reserve: async (bytes) =>
+          (await hold.reserve(bytes, deadline.leftMs)) && request.caller?.isConnected !== false,
+        read: (bytes) =>
+          this.#commands.run(key, reservedRead(bytes, holdsLock), { deadline, trace }),
+        withheldBytesOf: ({ result }) => withheldBytesOf(result)
+      })
+      if (reply === null || withheldBytesOf(reply.result) > 0) throw notApplied(outOfMemory(size))
+      return reply
     } finally {
       hold.release()
     }

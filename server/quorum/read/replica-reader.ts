@@ -12,6 +12,7 @@ import { hashObject, type Versions } from '../../../storage/versions/version.ts'
 import { peerWaitMs } from '../../peers/peer-client.ts'
 import type { Outcome } from '../../peers/requests.ts'
 import type { Hold } from '../../process/fair-share.ts'
+import { readWithRoom } from '../../process/read-with-room.ts'
 import type { RequestDeadline, RequestRecord } from '../../process/request-record.ts'
 import { reservedVersions, unreservedBytes } from '../../replica/replica-service.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -249,21 +250,24 @@ export class LargeCopies {
   async #reserveAndRead(read: NodeRead, bytes: number): Promise<ReadAnswer> {
     const hold = this.#request.part()
     this.#holds.push(hold)
-    // The object may grow between two attempts.
-    for (let reservedBytes = bytes; this.#state !== 'released';) {
-      // The wait ends before the deadline, so that the client learns that memory was short.
-      const waitMs = this.#state === 'mayWait' ? peerWaitMs(read.deadline.leftMs) : 0
-      this.#waiting.add(hold)
-      const hasRoom = await hold.reserve(reservedBytes - hold.amount, waitMs)
-      this.#waiting.delete(hold)
-      // `stopWaiting` may have released the hold just after its grant.
-      if (!hasRoom || hold.amount === 0 || this.#caller?.isConnected === false) break
-      const answer = await this.#read({ ...read, reservedBytes })
-      if (answer.kind !== 'withheld') return answer
-      if (answer.bytes <= reservedBytes) return { kind: 'failed' }
-      reservedBytes = answer.bytes
-    }
-    return { kind: 'overloaded' }
+    const answer = await readWithRoom(hold, bytes, {
+      reserve: (lacking) => this.#reserve(hold, lacking, read.deadline),
+      read: (reservedBytes) => this.#read({ ...read, reservedBytes }),
+      withheldBytesOf: (one) => (one.kind === 'withheld' ? one.bytes : 0)
+    })
+    if (answer === null) return { kind: 'overloaded' }
+    return answer.kind === 'withheld' ? { kind: 'failed' } : answer
+  }
+
+  async #reserve(hold: Hold, bytes: number, deadline: RequestDeadline): Promise<boolean> {
+    if (this.#state === 'released') return false
+    // The wait ends before the deadline, so that the client learns that memory was short.
+    const waitMs = this.#state === 'mayWait' ? peerWaitMs(deadline.leftMs) : 0
+    this.#waiting.add(hold)
+    const hasRoom = await hold.reserve(bytes, waitMs)
+    this.#waiting.delete(hold)
+    // `stopWaiting` may have released the hold just after its grant.
+    return hasRoom && hold.amount > 0 && this.#caller?.isConnected !== false
   }
 
   #read(read: NodeRead): NodeAnswer | Promise<NodeAnswer> {
