@@ -10,6 +10,8 @@ export const oldestFeatureLevel = 4
 export const accessRecordsLevel = 5
 /** From this level on, a node keeps new large values in files beside LevelDB. */
 export const valueFilesLevel = 5
+/** From this level on, a replica may answer a listing with a digest of its keys. */
+export const listingDigestsLevel = 5
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
 export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {

@@ -4,6 +4,7 @@ import {
   hasDot,
   isDead,
   keptUntilMs,
+  noVersions,
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'
@@ -77,7 +78,7 @@ export function decideIngest(
   conclusions: Conclusions = noConclusions
 ): IngestDecision {
   if (!arriving.some((version) => wasHere(version, rules))) {
-    return { kind: 'take', versions: arriving, quarantined: [] }
+    return { kind: 'take', versions: arriving, quarantined: noVersions }
   }
   const versions: Version[] = []
   const quarantined: Version[] = []

@@ -12,6 +12,7 @@ import {
   type BucketType,
   bucketDropped,
   compareGenerations,
+  type Generation,
   modeOf,
   storedBucket,
   typeOf
@@ -107,9 +108,10 @@ export class DataService {
     })
   }
 
-  /** Shows the versions of a key that is not consistent, as `get` would after reading them. */
+  /** Shows the versions that a listing has brought, as `get` would after reading them. */
   show(key: ObjectKey, versions: Versions, request: RequestOptions): KeyView | Promise<KeyView> {
-    const { crdt, lww } = this.#services
+    const { crdt, lww, consistent } = this.#services
+    if (typeOf(key) === 'consistent') return consistent.describe(key, versions)
     return (typeOf(key) === 'crdt' ? crdt : lww).show(key, versions, request)
   }
 
@@ -306,23 +308,21 @@ export class DataService {
   ): Promise<T> {
     const { cluster } = this.#context
     const isRead = access === 'read'
-    // Consistent buckets and the others mark a request without an effect by different details.
-    const refuse = (thrown: unknown): never => {
-      const isCommand = cluster.generationOf(bucket).type === 'consistent'
-      throw isCommand ? notApplied(thrown) : notStored(thrown)
-    }
     for (let attempts = 0; attempts < generationsPerRequestMax; attempts++) {
       const fence = this.#transitions.passFence(
         bucket,
         isRead ? 'reads' : 'newWrites',
         deadline.leftMs
       )
-      if (fence !== null) await fence.catch(refuse)
+      try {
+        if (fence !== null) await fence
+      } catch (thrown) {
+        throw this.#withoutEffect(bucket, thrown)
+      }
       const generation = cluster.generationOf(bucket)
-      const isCurrent = () => compareGenerations(generation, cluster.generationOf(bucket)) === 0
       try {
         const result = await attempt()
-        if (!isRead || isCurrent()) return result
+        if (!isRead || this.#isCurrent(bucket, generation)) return result
       } catch (thrown) {
         const error = AnnealError.from(thrown)
         if (error instanceof LaterGenerationError) {
@@ -331,15 +331,24 @@ export class DataService {
             until: isDecidingQuorum,
             timeoutMs: deadline.leftMs
           })
-          if (isEnough && isCurrent())
+          if (isEnough && this.#isCurrent(bucket, generation))
             throw badContext('a restore has rolled back its generation of the bucket')
         }
-        const isOvertaken = error.code === 'bucket_dropped' || !isCurrent()
+        const isOvertaken = error.code === 'bucket_dropped' || !this.#isCurrent(bucket, generation)
         const mayRepeat = isRead || hadNoEffect(error)
         if (!isOvertaken || !mayRepeat || error.code === 'timeout') throw thrown
       }
     }
-    return refuse(bucketDropped(bucket))
+    throw this.#withoutEffect(bucket, bucketDropped(bucket))
+  }
+
+  #isCurrent(bucket: string, generation: Generation): boolean {
+    return compareGenerations(generation, this.#context.cluster.generationOf(bucket)) === 0
+  }
+
+  /** Consistent buckets and the others mark a request without an effect by different details. */
+  #withoutEffect(bucket: string, thrown: unknown): unknown {
+    return this.typeOf(bucket) === 'consistent' ? notApplied(thrown) : notStored(thrown)
   }
 
   #serviceOf(key: ObjectKey): KeyService {

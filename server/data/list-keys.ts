@@ -7,7 +7,8 @@ import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { decodeListingCursor, encodeListingCursor } from '../quorum/list/cursor.ts'
-import type { Listings, PageEntry } from '../quorum/list/listings.ts'
+import type { ListedRow } from '../quorum/list/listed-row.ts'
+import type { KeyPage, Listings } from '../quorum/list/listings.ts'
 import { isInRange } from '../quorum/list/local-scan.ts'
 import type { KeyView, RequestOptions } from './data-request.ts'
 import type { DataService } from './data-service.ts'
@@ -41,18 +42,12 @@ export interface KeyListRequest {
   readonly valueMemory: Hold
 }
 
-/** A live key. */
-export interface ListedEntry extends Pick<PageEntry, 'key' | 'bytes' | 'digest'> {
-  /** Returns what a get would, but for `details` the values may be missing. Null if the key must be read. */
-  readonly view: (() => KeyView | Promise<KeyView>) | null
-}
+export type ListedEntry = ListedRow
 
-export interface ListedPage {
-  readonly entries: readonly ListedEntry[]
-  /** See `KeyPage`. */
-  readonly examined: number
-  /** The key after which the next page begins; null on the last page. */
-  readonly last: Buffer | null
+/** A page of live keys. */
+export interface ListedPage extends KeyPage {
+  /** Returns what a get would, but for `details` the values may be missing. Null if the key must be read. */
+  readonly viewOf: (entry: ListedEntry) => KeyView | Promise<KeyView> | null
 }
 
 export interface ShownListing<Shown> {
@@ -103,17 +98,13 @@ export async function listKeys<Shown extends Pick<ListedPage, 'last'>>(
         sloppy: options.sloppy ?? config.replication.sloppy,
         timeoutMs: options.deadline.leftMs
       })
-      const viewOf = ({ key, whole, versions }: PageEntry): ListedEntry['view'] => {
-        if (whole !== null) return () => data.show(keyOf(listing.bucket, key), whole, options)
-        return content === 'details'
-          ? () => data.describe(keyOf(listing.bucket, key), versions)
-          : null
+      const viewOf: ListedPage['viewOf'] = (entry) => {
+        if (entry.whole === null && content !== 'details') return null
+        const key = entry.objectKey ?? keyOf(listing.bucket, entry.key)
+        if (entry.whole === null) return data.describe(key, entry.versions)
+        return data.show(key, entry.whole, options)
       }
-      const entries = page.entries.map((entry) => {
-        const { key, bytes, digest } = entry
-        return { key, bytes, digest, view: viewOf(entry) }
-      })
-      return { listing, after, shown: await show({ ...page, entries }) }
+      return { listing, after, shown: await show({ ...page, viewOf }) }
     }
   )
   // This check comes last, because the node may learn of the generation only from the replicas.

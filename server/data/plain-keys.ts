@@ -122,7 +122,18 @@ export class PlainKeys extends QuorumKeys implements KeyService {
   }
 
   /** Runs a put or a delete. It reads the key first if the request has conditions, or is a delete without a context. */
-  async #write(
+  #write(
+    bucket: string,
+    key: ObjectKey,
+    write: PlainWrite,
+    request: Started<WriteRequest>
+  ): Promise<WriteReply> {
+    const needsRead = request.conditions !== undefined || write.coversAllHeld
+    if (needsRead) return this.#readAndWrite(bucket, key, write, request)
+    return this.#store(bucket, key, write, request)
+  }
+
+  async #readAndWrite(
     bucket: string,
     key: ObjectKey,
     given: PlainWrite,
@@ -135,19 +146,25 @@ export class PlainKeys extends QuorumKeys implements KeyService {
       // A write that names a version must not remove versions that the check did not see.
       if (request.context === undefined)
         write = { ...superseding(given, this.#seenByClient(found.versions)), coversAllHeld: false }
-    } else if (given.coversAllHeld) {
-      write = superseding(given, await this.#readForDelete(bucket, key, request))
-    }
-    try {
-      return this.#writeReplyOf(key, await this.write(bucket, key, write, request))
-    } catch (thrown) {
+    } else write = superseding(given, await this.#readForDelete(bucket, key, request))
+    return this.#store(bucket, key, write, request)
+  }
+
+  #store(
+    bucket: string,
+    key: ObjectKey,
+    write: PlainWrite,
+    request: Started<WriteRequest>
+  ): Promise<WriteReply> {
+    const reply = (result: WriteResult) => this.#writeReplyOf(key, result)
+    return this.write(bucket, key, write, request).then(reply, (thrown: unknown) => {
       // A blind delete would remove nothing, and a blind put would not replace the value that its condition has checked.
       const mayBeBlind = write.kind === 'put' && request.conditions === undefined
       if (!mayBeBlind || !this.#areHeadsOutOfReach(key, thrown)) throw thrown
       // The put must not supersede the heads alone, because the versions that they have superseded would return.
       request.onBlindWrite?.()
-      return this.#writeReplyOf(key, await this.write(bucket, key, withoutContext(write), request))
-    }
+      return this.write(bucket, key, withoutContext(write), request).then(reply)
+    })
   }
 
   /**

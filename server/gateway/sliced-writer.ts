@@ -45,8 +45,9 @@ export class SlicedWriter {
 
   /** Queues at least one part, and calls `onWritten` when the kernel has taken all of them. */
   write(parts: readonly Uint8Array[], onWritten?: () => void): void {
-    for (const [i, part] of parts.entries()) {
-      this.#queue.push({ rest: part, onWritten: i === parts.length - 1 ? onWritten : undefined })
+    let left = parts.length
+    for (const part of parts) {
+      this.#queue.push({ rest: part, onWritten: --left === 0 ? onWritten : undefined })
       this.#pendingBytes += part.length
     }
     if (!this.#isWriting) this.#writeSlice()
@@ -64,11 +65,12 @@ export class SlicedWriter {
     let room = this.#sliceBytes
     let finishedCount = 0
     for (const part of this.#queue) {
-      const piece = part.rest.subarray(0, room)
-      pieces.push(piece)
-      part.rest = part.rest.subarray(piece.length)
-      room -= piece.length
-      if (part.rest.length === 0) finishedCount++
+      const { rest } = part
+      const fits = rest.length <= room
+      pieces.push(fits ? rest : rest.subarray(0, room))
+      if (fits) finishedCount++
+      else part.rest = rest.subarray(room)
+      room -= Math.min(room, rest.length)
       if (room === 0) break
     }
     const slice = pieces.length === 1 && pieces[0] ? pieces[0] : Buffer.concat(pieces)

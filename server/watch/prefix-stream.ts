@@ -12,7 +12,8 @@ import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { liveVersions } from '../../storage/versions/version.ts'
 import type { StableView } from '../data/data-request.ts'
 import type { Hold } from '../process/fair-share.ts'
-import type { KeyPage, PageEntry } from '../quorum/list/listings.ts'
+import type { ListedRow } from '../quorum/list/listed-row.ts'
+import type { KeyPage } from '../quorum/list/listings.ts'
 import { cursorExpired, type Scan, type WatchCursor, type WatchCursorCodec } from './cursor.ts'
 import {
   addToDigest,
@@ -49,7 +50,7 @@ export interface StreamParts {
 type ReadCause = 'scan' | 'change'
 
 /** The rows of a page on which a majority agrees, by key. A key whose row is `whole` needs no read. */
-type ListedRows = ReadonlyMap<string, Pick<PageEntry, 'whole' | 'digest'>>
+type ListedRows = ReadonlyMap<string, Pick<ListedRow, 'whole' | 'digest'>>
 
 const noRows: ListedRows = new Map()
 /** A stream with more changed keys waiting drops them, and scans instead. */
@@ -525,6 +526,6 @@ function wantedGroups(cursor: WatchCursor, { entries }: KeyPage, nowMs: number):
     return isPresent || isAfterCursor(cursor, versions, nowMs)
   })
   const keys = wanted.map(({ key }) => latin1Of(key))
-  const hasLarge = wanted.some(({ bytes }) => bytes > largeValueBytes)
+  const hasLarge = wanted.some(({ valueBytes }) => valueBytes > largeValueBytes)
   return hasLarge ? keys.map((key) => [key]) : [keys]
 }

@@ -9,7 +9,8 @@ import type { Versions } from '../../storage/versions/version.ts'
 import type { StableView } from '../data/data-request.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { outOfMemory } from '../process/request-memory.ts'
-import type { KeyPage, PageEntry } from '../quorum/list/listings.ts'
+import type { ListedRow } from '../quorum/list/listed-row.ts'
+import type { KeyPage } from '../quorum/list/listings.ts'
 import type { Bookmark } from './bookmarks.ts'
 import { SharedWork } from './shared-work.ts'
 import type { Subscriptions } from './subscriptions.ts'
@@ -59,7 +60,7 @@ export class StreamReads {
     key: ObjectKey,
     quorum: ReadQuorum,
     hold: Hold,
-    listed: PageEntry['digest']
+    listed: ListedRow['digest']
   ): Promise<StableView> {
     // The result for a listed row may be older than a notice, so only streams with the same row share it.
     const name = `${quorum} ${listed === null ? '' : toHex(listed.objectHash)} ${key.id}`
@@ -112,7 +113,7 @@ export class StreamReads {
     })
     if (hold === null || this.#counted.has(page)) return page
     if (!hold.tryKeep(sumOf(page.entries, ({ whole }) => valueBytesOf(whole ?? []))))
-      return { ...page, entries: page.entries.map((entry) => ({ ...entry, whole: null })) }
+      for (const entry of page.entries) entry.whole = null
     this.#counted.add(page)
     return page
   }

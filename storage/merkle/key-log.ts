@@ -41,6 +41,8 @@ class PartitionLog {
   readonly proven = new Map<string, number>()
 }
 
+const newPartitionLog = (): PartitionLog => new PartitionLog()
+
 /**
  * Notes the keys of the rows that this node changes or removes, so that anti-entropy can look them up instead of reading whole
  * leaves (docs/decisions/0110-key-log.md).
@@ -95,12 +97,13 @@ export class KeyLog {
   }
 
   /** Logs the key of a row that was staged, if its versions have changed. A page that is full joins the same batch. */
-  noteRow({ row }: ObjectKey, before: Row | null, after: Row | null): void {
+  noteRow(key: ObjectKey, before: Row | null, after: Row | null): void {
+    const { row } = key
     if (before !== null && after !== null && equalBytes(before.objectHash, after.objectHash)) return
     const entryBytes = lengthBytes + row.length
     if (this.#isOmitting || entryBytes >= pageBytes || this.bytesMax === 0) return
-    const { partition } = this.#trees.leafOf({ row })
-    const log = getOrCreate(this.#logs, partition, () => new PartitionLog())
+    const { partition } = this.#trees.leafOf(key)
+    const log = getOrCreate(this.#logs, partition, newPartitionLog)
     if ((log.end % pageBytes) + entryBytes >= pageBytes) {
       this.#writeOpenPage(partition, log)
       this.#leavePage(log)

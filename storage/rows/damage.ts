@@ -1,4 +1,5 @@
 import { AnnealError, messageOf } from '../../core/errors.ts'
+import { getUnlessEmpty } from '../../core/maps.ts'
 import { type Dot, includesDot } from '../versions/version-vector.ts'
 
 /** The whole row, or the large values with these dots. */
@@ -65,7 +66,7 @@ export class DamageList {
   }
 
   get(id: string): Damage | undefined {
-    return this.#keys.get(id)
+    return getUnlessEmpty(this.#keys, id)
   }
 
   hasIn(from: string, to: string): boolean {

@@ -21,8 +21,9 @@ export function keyOf(bucket: Uint8Array, key: Uint8Array): ObjectKey {
   const position = ringPositionOf(nameBytesOf(bucket), key)
   const hash = position.readUInt32BE(0)
   const offset = hash % arcLength
-  const [from, to] =
-    typeOf({ bucket }) === 'consistent' ? [0, consistentLength] : [consistentLength, arcLength]
+  const isConsistent = typeOf({ bucket }) === 'consistent'
+  const from = isConsistent ? 0 : consistentLength
+  const to = isConsistent ? consistentLength : arcLength
   position.writeUInt32BE(hash - offset + from + Math.floor((offset * (to - from)) / arcLength))
   return makeObjectKey(position, bucket, key)
 }

@@ -117,11 +117,16 @@ export class StagedRows {
         suspects = this.#suspects(stored, checked)
       }
       const { rows, next } = overlay(stored, changed, range, limit)
-      const malformed = rows
-        .filter(([key, found]) => found instanceof Buffer && isMalformed(key))
-        .map(([key]) => key)
-      if (malformed.length > 0) this.#options.onMalformed(malformed, range)
-      return visit({ rows: rows.filter(([key]) => !isMalformed(key)), next })
+      const sound = rows.filter((row) => !isMalformed(row[0]))
+      if (sound.length < rows.length) {
+        const malformed = rows.filter(([key, found]) => found instanceof Buffer && isMalformed(key))
+        if (malformed.length > 0)
+          this.#options.onMalformed(
+            malformed.map(([key]) => key),
+            range
+          )
+      }
+      return visit({ rows: sound, next })
     } finally {
       this.#slices.delete(changed)
     }

@@ -43,10 +43,11 @@ export class SystemRows {
   }
 
   decodeSlice({ rows, next }: Slice<FoundRow>): Slice<SystemRow> {
-    const decoded = rows.flatMap(([key, found]): SystemRow[] => {
-      if (Buffer.isBuffer(found)) return [{ key, content: this.#decode(key, found) }]
-      return found.content === null ? [] : [{ key, content: found.content }]
-    })
+    const decoded: SystemRow[] = []
+    for (const [key, found] of rows) {
+      if (Buffer.isBuffer(found)) decoded.push({ key, content: this.#decode(key, found) })
+      else if (found.content !== null) decoded.push({ key, content: found.content })
+    }
     return { rows: decoded, next }
   }
 

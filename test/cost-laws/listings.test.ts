@@ -134,8 +134,8 @@ for (const type of ['siblings', 'consistent'] as const) {
     const [names, details] = [await requestsOf(false), await requestsOf(true)]
     assert.deepEqual(details.kinds, names.kinds)
     assert.deepEqual(
-      details.entries.map(({ bytes, versions }) => [
-        bytes,
+      details.entries.map(({ valueBytes, versions }) => [
+        valueBytes,
         versions[0]?.contentType,
         versions[0]?.meta
       ]),
@@ -147,3 +147,50 @@ for (const type of ['siblings', 'consistent'] as const) {
     )
   })
 }
+
+it('a page brings the consistent values that are chosen, and leaves the others to a command', async () => {
+  const { cluster, node, write } = await start()
+  await cluster.settle(changeBucket(node, 'b', { type: 'consistent' }))
+  const brought = async () => {
+    const page = await cluster.settle(listPage(node, 'b', { limit: 100, values: true }))
+    assert.equal(page.keys.length, 5)
+    return [...(page.brought?.keys() ?? [])]
+  }
+  await write('kept', 3)
+  await write('leased', 2, 1_000_000)
+  const kept = ['kept1000', 'kept1001', 'kept1002']
+  const isProven = (name: string) => {
+    const key = node.data.checkKey('b', name)
+    const [{ dot } = assert.fail()] = node.store.read(key)?.versions ?? []
+    return node.replica.watermarks.atOrBelow(node.trees.leafOf(key).partition, dot)
+  }
+  assert.ok(await cluster.time.runUntil(() => [...kept, 'leased1000'].every(isProven), 600_000))
+  assert.deepEqual(await brought(), kept)
+  await cluster.settle(node.data.put('b', 'kept1000', value))
+  await cluster.time.advance(50)
+  assert.deepEqual(await brought(), kept.slice(1), 'all replicas have it, but no proof')
+  await cluster.settle(cluster.nodes[2].stop())
+  assert.deepEqual(await brought(), [])
+})
+
+it('a peer sends the keys of a page only if its digest differs', async () => {
+  const { cluster, node, write } = await start()
+  await write('k', 20)
+  const list = () => cluster.settle(listPage(node, 'b', { limit: 100 }))
+  for (let i = 0; i < 20; i++) await list()
+  const asked = mock.method(node.peers, 'ask').mock
+  const sentKeys = async () => {
+    asked.resetCalls()
+    const { keys } = await list()
+    const calls = asked.calls.filter((call) => call.arguments[2].kind === 'listKeys')
+    const answers = (await Promise.all(calls.map(({ result }) => result))) as KeysListed[]
+    return { listed: keys.length, sent: answers.map((answer) => answer.keys.length) }
+  }
+  assert.deepEqual(await sentKeys(), { listed: 20, sent: [0] })
+  const key = node.data.checkKey('b', 'k1000')
+  await cluster.settle(
+    node.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+      .durable
+  )
+  assert.deepEqual(await sentKeys(), { listed: 20, sent: [0, 20] })
+})

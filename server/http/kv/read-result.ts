@@ -3,8 +3,8 @@ import { problemOf } from '../problem.ts'
 import { notFound } from './key-response.ts'
 import { siblingsAsJson, valueAsJson } from './value-formats.ts'
 
-/** Encodes the result of a get as JSON, for a batch, a listing or a watch. `fields` are added to the result of a key that has a value. */
-export function readResult(view: KeyView, fields: object = {}): Buffer[] {
+/** Encodes the result of a get as JSON, for a batch, a listing or a watch. The result of a key that has a value begins with `key`, if that is given. */
+export function readResult(view: KeyView, key?: string): Buffer[] {
   const { state, context, etag, siblings } = view
   const [first] = siblings
   if (first === undefined) {
@@ -15,6 +15,6 @@ export function readResult(view: KeyView, fields: object = {}): Buffer[] {
     const result = state === 'deleted' ? { ...problem, deleted: true, context } : problem
     return [Buffer.from(JSON.stringify(result))]
   }
-  if (siblings.length === 1) return valueAsJson(first, { ...fields, status: 200, context })
-  return siblingsAsJson(siblings, { ...fields, status: 300, context, etag })
+  if (siblings.length === 1) return valueAsJson(first, { key, status: 200, context })
+  return siblingsAsJson(siblings, { key, status: 300, context, etag })
 }

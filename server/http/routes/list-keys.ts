@@ -5,7 +5,7 @@ import { AnnealError, badParameter } from '../../../core/errors.ts'
 import { keyText } from '../../../core/key-text.ts'
 import { answerHeadBytesMax, pageValueBytesMax } from '../../../core/limits.ts'
 import type { NodeApi } from '../../api/node-api.ts'
-import type { RequestOptions, Started } from '../../data/data-request.ts'
+import type { KeyView, RequestOptions, Started } from '../../data/data-request.ts'
 import type { KeyListRequest, ListedEntry, ListedPage } from '../../data/list-keys.ts'
 import { costOfKeys } from '../../gateway/token-rates.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
@@ -27,6 +27,9 @@ interface ShownPage {
   readonly items: readonly Buffer[][] | null
   readonly last: Buffer | null
 }
+
+/** One key of a page, null if it was deleted meanwhile, or the error of its read. */
+type Shown = { readonly key: string; readonly item: Buffer[] } | null | AnnealError
 
 /**
  * The longest cursor that is also sent as a header. A cursor contains a key, and a longer one is sent only in the body.
@@ -133,24 +136,34 @@ async function showItems(
 ): Promise<ShownPage> {
   const { gateway } = call.http
   const { clock } = call.http.environment
-  let valueBytes = 0
-  const entries = page.entries.filter(({ bytes }, i) => {
-    valueBytes += bytes
-    return i === 0 || content === 'details' || valueBytes <= pageValueBytesMax
+  let pageBytes = 0
+  const entries = page.entries.filter(({ valueBytes }, i) => {
+    pageBytes += valueBytes
+    return i === 0 || content === 'details' || pageBytes <= pageValueBytesMax
   })
-  const get = (key: string, listed: ListedEntry['digest']) => {
+  const get = ({ key, digest }: ListedEntry) => {
     // If the reads shared the memory of the request, all of them could overdraw the limit at once.
     const memory = gateway.memory.hold(call.ticket.party)
-    return api.keys.get(bucket, key, { ...options, memory, context: undefined, listed })
+    const request = { ...options, memory, context: undefined, listed: digest }
+    return api.keys.get(bucket, keyText(key), request)
   }
-  const read = async (entry: ListedEntry) => {
-    const key = keyText(entry.key)
-    const view = await (entry.view?.() ?? get(key, entry.digest))
+  const show = (entry: ListedEntry, view: KeyView): Shown => {
     if (view.state !== 'found') return null
+    const key = keyText(entry.key)
     const item =
-      content === 'values' ? readResult(view, { key }) : keyDetails(key, view, entry.bytes)
+      content === 'values' ? readResult(view, key) : keyDetails(key, view, entry.valueBytes)
     call.growResponse(key.length + totalLength(item))
     return { key, item }
+  }
+  /** It makes no promise for a key that needs no read. */
+  const attempt = (entry: ListedEntry): Shown | Promise<Shown> => {
+    try {
+      const view = page.viewOf(entry) ?? get(entry)
+      if (!(view instanceof Promise)) return show(entry, view)
+      return view.then((read) => show(entry, read)).catch(AnnealError.from)
+    } catch (thrown) {
+      return AnnealError.from(thrown)
+    }
   }
   // After half of the time that is left, the page ends with the keys that have been read.
   const endMs = clock.monotonic() + options.deadline.leftMs / 2
@@ -167,20 +180,21 @@ async function showItems(
     let cost = 0
     const some = entries
       .slice(done, done + readsAtOnce / viewCost)
-      .filter(({ view }) => {
-        cost += view === null ? 1 : viewCost
+      .filter(({ whole }) => {
+        cost += whole === null && content === 'values' ? 1 : viewCost
         return cost <= readsAtOnce
       })
-      .map(read)
-    for (const result of await Promise.allSettled(some)) {
-      if (result.status === 'rejected') {
-        if (done === 0) throw AnnealError.from(result.reason)
+      .map(attempt)
+    const isAtHand = some.every((one): one is Shown => !(one instanceof Promise))
+    for (const shown of isAtHand ? some : await Promise.all(some)) {
+      if (shown instanceof AnnealError) {
+        if (done === 0) throw shown
         return upToDone()
       }
       done++
-      if (result.value === null) continue
-      keys.push(result.value.key)
-      items.push(result.value.item)
+      if (shown === null) continue
+      keys.push(shown.key)
+      items.push(shown.item)
     }
   }
   return done < page.entries.length ? upToDone() : { keys, items, last: page.last }

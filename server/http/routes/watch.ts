@@ -206,7 +206,7 @@ class EventStream implements StreamClient {
 
   #dataOf(event: WatchEvent): Buffer[] {
     if (event.type === 'put' && this.#content === 'values')
-      return getOrCreate(encodedViews, event.view, () => readResult(event.view, { key: event.key }))
+      return getOrCreate(encodedViews, event.view, () => readResult(event.view, event.key))
     if (!('key' in event)) return [Buffer.from('{}')]
     const change: ChangeJson = {
       key: event.key,

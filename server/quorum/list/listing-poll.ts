@@ -2,9 +2,9 @@
 
 import { isMetBy, type Quorum, type ReplicaFilter } from '../../../ring/quorum.ts'
 import type { ReplicaGroup } from '../../../ring/replica-groups.ts'
-import type { KeysListed } from '../../peers/requests.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
 import { awaitsBetterAnswer } from '../read/read-wait.ts'
+import type { ListedRows } from './listed-row.ts'
 import { servedAfterLoss } from './local-scan.ts'
 
 /** The nodes that a round of a listing asks for one partition, or for a group of them that are all alike. */
@@ -23,7 +23,7 @@ export interface ListingPoll {
   readonly heard: ReadonlySet<string> | null
   /** The holders that could still answer when the poll began. */
   readonly awaited: ReadonlySet<string>
-  readonly answers: Map<string, KeysListed | ReadFailure>
+  readonly answers: Map<string, ListedRows | ReadFailure>
   readonly pending: Set<string>
 }
 
@@ -34,7 +34,7 @@ export interface ListingPoll {
 export function judgePoll(
   part: PartitionPlan,
   poll: ListingPoll,
-  hints: ReadonlyMap<string, KeysListed | null>
+  hints: ReadonlyMap<string, ListedRows | null>
 ): 'met' | 'waiting' | 'lost' {
   const hasListed = (id: string) => listedBy(poll, id, part) !== null
   if (isMetWith(hasListed, part, poll, hints) && !mustWait(hasListed, part, poll)) return 'met'
@@ -48,7 +48,7 @@ function isMetWith(
   hasListed: ReplicaFilter,
   part: PartitionPlan,
   poll: ListingPoll,
-  hints: ReadonlyMap<string, KeysListed | null>
+  hints: ReadonlyMap<string, ListedRows | null>
 ): boolean {
   const { quorum, replicas, fallbacks } = part
   const silent = coveredHolder(hasListed, part, poll)
@@ -99,7 +99,7 @@ function coveredHolder(
 }
 
 /** The answers that make up the quorum of a partition. */
-export function quorumAnswersOf(part: PartitionPlan, poll: ListingPoll): KeysListed[] {
+export function quorumAnswersOf(part: PartitionPlan, poll: ListingPoll): ListedRows[] {
   const isInformed = informedIn(part, poll)
   const listed = part.replicas.filter((id) => listedBy(poll, id, part) !== null)
   // A replica that waits for hints would only differ from the others.
@@ -115,7 +115,7 @@ export function listedBy(
   { answers }: ListingPoll,
   id: string,
   { partition }: PartitionPlan
-): KeysListed | null {
+): ListedRows | null {
   const answer = answers.get(id)
   return typeof answer === 'object' && (answer.servesAll || answer.served[partition])
     ? answer

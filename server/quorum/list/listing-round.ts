@@ -1,5 +1,6 @@
-import { noBytes } from '../../../core/bytes.ts'
+import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { listingDigestsLevel } from '../../../core/feature-level.ts'
 import { mebi } from '../../../core/limits.ts'
 import { distinct } from '../../../core/lists.ts'
 import { getOrCreate, increaseCount } from '../../../core/maps.ts'
@@ -13,7 +14,7 @@ import { allPartitions, type Ring } from '../../../ring/ring.ts'
 import { isTransient } from '../../../storage/rows/damage.ts'
 import type { KeyRange } from '../../../storage/rows/key-index.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import type { KeysListed, ListKeysRequest } from '../../peers/requests.ts'
+import type { ListKeysRequest } from '../../peers/requests.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { RequestDeadline } from '../../process/request-record.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -30,6 +31,7 @@ import {
 import type { PeerLatencies } from '../read/peer-latencies.ts'
 import { fastestFirst } from '../read/read-attempt.ts'
 import { Fallbacks } from '../sloppy-quorum.ts'
+import { digestOfRows, ListedRow, type ListedRows } from './listed-row.ts'
 import {
   judgePoll,
   type ListingPoll,
@@ -37,10 +39,12 @@ import {
   type PartitionPlan,
   quorumAnswersOf
 } from './listing-poll.ts'
-import { isInRange, scanLocal } from './local-scan.ts'
+import { isInRange, orderOf, scanLocal } from './local-scan.ts'
 
 /** The small rows that one round brings have about this many bytes at most. */
 const roundObjectBytesMax = 2 * mebi
+
+type Answer = ListedRows | ReadFailure
 
 export interface ListingOptions {
   readonly r: QuorumSpec
@@ -61,7 +65,7 @@ export interface PageRequest extends ListingOptions {
   readonly withDead: boolean
   /** Fills in the `versions` of the keys, with their content types and metadata. It excludes `withDead`. */
   readonly withDetails?: boolean
-  /** Asks for the small rows on which the quorum agrees, unless they are consistent. They count against this hold, which the caller releases. */
+  /** Asks for the small rows on which the quorum agrees, and for consistent ones that are chosen. They count against this hold, which the caller releases. */
   readonly valueMemory?: Hold | undefined
 }
 
@@ -73,10 +77,10 @@ export interface ListingRoundRequest extends PageRequest {
 }
 
 export interface ListingRoundResult {
-  readonly rows: readonly KeysListed[]
-  readonly hints: readonly KeysListed[]
+  readonly rows: readonly ListedRows[]
+  readonly hints: readonly ListedRows[]
   /** Returns the answers in `rows` that make up the quorum of a key. */
-  quorumOf(key: Buffer): readonly KeysListed[]
+  quorumOf(row: ListedRow): readonly ListedRows[]
 }
 
 /**
@@ -97,12 +101,14 @@ export class ListingRound {
   #parts: readonly PartitionPlan[]
   readonly #result = Promise.withResolvers<ListingRoundResult>()
   /** The holders that have answered. The value is null for one that may be skipped. */
-  readonly #hints = new Map<string, KeysListed | null>()
+  readonly #hints = new Map<string, ListedRows | null>()
   #holders: 'unasked' | 'asked' | 'late' = 'unasked'
   readonly #pendingHolders = new Set<string>()
   #openPolls = 0
   #timer: TimerHandle | null = null
   #speculation: TimerHandle | null = null
+  /** Resolves when the nodes that were asked first are late. */
+  readonly #late = Promise.withResolvers<ReadFailure>()
   #isDone = false
 
   /** With `failed`, fallbacks count for the replicas that this earlier round could not reach. Errors: `bad_parameter`. */
@@ -212,12 +218,16 @@ export class ListingRound {
     if (targets.size === 0) return this.#poll()
     for (const [holder, replicas] of targets) {
       this.#pendingHolders.add(holder)
-      this.#send(holder, { ...this.#message(1, []), hintsFor: [...replicas] }, (answer) => {
-        this.#pendingHolders.delete(holder)
-        if (typeof answer === 'object') this.#hints.set(holder, answer)
-        else if (maySkipHolder(answer)) this.#hints.set(holder, null)
-        if (this.#holders === 'late' || this.#pendingHolders.size === 0) this.#poll()
-      })
+      this.#receive(
+        holder,
+        this.#ask(holder, { ...this.#message(1, []), hintsFor: [...replicas] }),
+        (answer) => {
+          this.#pendingHolders.delete(holder)
+          if (typeof answer === 'object') this.#hints.set(holder, answer)
+          else if (maySkipHolder(answer)) this.#hints.set(holder, null)
+          if (this.#holders === 'late' || this.#pendingHolders.size === 0) this.#poll()
+        }
+      )
     }
     this.#afterPatience([...targets.keys()], () => {
       this.#holders = 'late'
@@ -239,13 +249,20 @@ export class ListingRound {
     const first = heard === null ? this.#fewest(all) : all
     const awaited = new Set(heard === null ? this.#targetsByHolder().keys() : this.#pendingHolders)
     const poll: ListingPoll = { heard, awaited, answers: new Map(), pending: new Set() }
+    const asked = new Map<string, Promise<Answer>>()
     let isOpen = true
     const ask = (id: string) => {
       if (!isOpen || poll.pending.has(id) || poll.answers.has(id)) return
       poll.pending.add(id)
       const sentMs = clock.monotonic()
       const share = (shares.get(id) ?? 0) / this.#ring.partitions
-      this.#send(id, this.#message(share, first), (answer) => {
+      const message = this.#message(share, first)
+      // A node that is asked later stands in for a late or failed one, so it must not wait for that one's keys.
+      const mayCompare = first.length < all.length && first.includes(id)
+      const twin = mayCompare ? asked.get(this.#twinOf(id, first)) : undefined
+      const answering = twin ? this.#askForDigest(id, message, twin) : this.#ask(id, message)
+      asked.set(id, answering)
+      this.#receive(id, answering, (answer) => {
         if (!isOpen) return
         poll.pending.delete(id)
         poll.answers.set(id, answer)
@@ -259,7 +276,10 @@ export class ListingRound {
     first.forEach(ask)
     if (first.length === all.length) return
     const delayMs = Math.min(latencies.speculationDelayMs(all, first), deadline.leftMs / 2)
-    this.#speculation = timers.set(() => all.forEach(ask), delayMs)
+    this.#speculation = timers.set(() => {
+      this.#late.resolve('timeout')
+      all.forEach(ask)
+    }, delayMs)
   }
 
   /** Orders nodes as a read does. Equal ones begin after this node, so that the coordinators ask different peers. */
@@ -299,13 +319,15 @@ export class ListingRound {
   #resultOf(poll: ListingPoll): ListingRoundResult {
     const quorums = this.#parts.map((part) => quorumAnswersOf(part, poll))
     const hints = [...this.#hints.values()].filter((answer) => answer !== null)
-    const indexOf = (key: Buffer) => {
+    const indexOf = ({ key, objectKey }: ListedRow) => {
       if (quorums.length === 1) return 0
-      const partition = this.#context.partitionOf(keyOf(this.#request.range.bucket, key))
+      const partition = this.#context.partitionOf(
+        objectKey ?? keyOf(this.#request.range.bucket, key)
+      )
       const isSplit = quorums.length === this.#ring.partitions
       return isSplit ? partition : (replicaGroupsOf(this.#ring).indexes[partition] ?? 0)
     }
-    return { rows: distinct(quorums.flat()), hints, quorumOf: (key) => quorums[indexOf(key)] ?? [] }
+    return { rows: distinct(quorums.flat()), hints, quorumOf: (row) => quorums[indexOf(row)] ?? [] }
   }
 
   /** A poll cannot reach the quorum of a partition. The round fails unless another poll still may. */
@@ -355,6 +377,7 @@ export class ListingRound {
       hintsFor: [],
       withDead,
       withDetails,
+      digestOnly: false,
       senders: wantsValues || withDetails ? senders : [],
       objectBytes: wantsValues ? Math.ceil(share * roundObjectBytesMax) : 0,
       // The rest of the time is for the waits in the queues, and for the keys that must be read.
@@ -362,15 +385,35 @@ export class ListingRound {
     }
   }
 
-  /** Calls `done` once, never synchronously, unless the round has ended. */
-  #send(
+  /** Returns the first of the nodes that has the same partitions as this one, which may be the node itself. */
+  #twinOf(node: string, nodes: readonly string[]): string {
+    if (this.#context.cluster.featureLevel < listingDigestsLevel) return node
+    const isTwin = (id: string) =>
+      this.#parts.every(({ replicas }) => replicas.includes(id) === replicas.includes(node))
+    return nodes.find(isTwin) ?? node
+  }
+
+  #ask(node: string, message: ListKeysRequest): Promise<Answer> {
+    return node === this.#context.selfId ? this.#askSelf(message) : this.#askPeer(node, message)
+  }
+
+  /** Asks a node only for a digest. It takes the keys from the answer of its twin if they are equal, and otherwise asks again. */
+  async #askForDigest(
     node: string,
     message: ListKeysRequest,
-    done: (answer: KeysListed | ReadFailure) => void
-  ): void {
-    const asked =
-      node === this.#context.selfId ? this.#askSelf(message) : this.#askPeer(node, message)
-    asked
+    twin: Promise<Answer>
+  ): Promise<Answer> {
+    const answer = await this.#ask(node, { ...message, digestOnly: true })
+    if (typeof answer !== 'object') return answer
+    const other = await Promise.race([twin, this.#late.promise])
+    if (typeof other === 'object' && equalBytes(digestOfRows(other), answer.digest))
+      return { ...answer, keys: other.keys }
+    return this.#isDone ? 'failed' : this.#ask(node, message)
+  }
+
+  /** Calls `done` once, never synchronously, unless the round has ended. */
+  #receive(node: string, answering: Promise<Answer>, done: (answer: Answer) => void): void {
+    answering
       .then((answer) => {
         if (answer === 'unreachable') this.unreachable.add(node)
         if (!this.#isDone) done(answer)
@@ -379,8 +422,10 @@ export class ListingRound {
   }
 
   /** Retries once after a ring epoch mismatch. */
-  async #askPeer(node: string, message: ListKeysRequest): Promise<KeysListed | ReadFailure> {
+  async #askPeer(node: string, message: ListKeysRequest): Promise<Answer> {
     const { peers, clock } = this.#context
+    const { range } = this.#request
+    const order = orderOf(range)
     if (!this.#isReachable(node)) return 'unreachable'
     for (let isRetry = false; ; isRetry = true) {
       if (this.#request.deadline.leftMs === 0) return 'timeout'
@@ -390,8 +435,12 @@ export class ListingRound {
         if (message.hintsFor.length === 0)
           this.#request.latencies.observe(node, clock.monotonic() - sentMs)
         // An answer that ends outside the range would keep the listing from advancing.
-        const isValid = outcome.last.length === 0 || isInRange(this.#request.range, outcome.last)
-        return isValid ? outcome : 'failed'
+        const isValid = outcome.last.length === 0 || isInRange(range, outcome.last)
+        const keys = outcome.keys.filter(({ key }) => isInRange(range, key)).map(ListedRow.ofPeer)
+        const isOrdered = keys.every(
+          ({ key }, i) => i === 0 || order(keys[i - 1]?.key ?? key, key) < 0
+        )
+        return isValid && isOrdered ? { ...outcome, keys } : 'failed'
       }
       const failure = readFailureOf(outcome)
       if (failure !== 'epoch' || isRetry) return failure
@@ -400,7 +449,7 @@ export class ListingRound {
   }
 
   /** This needs a timeout too, because a node that has just started waits for its peers. */
-  async #askSelf(message: ListKeysRequest): Promise<KeysListed | ReadFailure> {
+  async #askSelf(message: ListKeysRequest): Promise<Answer> {
     const context = this.#context
     try {
       const listed = await withTimeLimit(

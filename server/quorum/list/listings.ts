@@ -1,5 +1,5 @@
-import { asBuffer, equalBytes, latin1Of } from '../../../core/bytes.ts'
-import { AnnealError, notReady, tryDecode } from '../../../core/errors.ts'
+import { asBuffer } from '../../../core/bytes.ts'
+import { AnnealError, notReady } from '../../../core/errors.ts'
 import { inlineValueBytesMax, listLimitMax, mebi, pageValueBytesMax } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { getOrCreate } from '../../../core/maps.ts'
@@ -8,61 +8,52 @@ import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { bucketNameOf, modeOf, typeOf } from '../../../storage/rows/stored-bucket.ts'
 import { merge } from '../../../storage/versions/merge.ts'
+import { encodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import {
-  decodeForeignObject,
-  decodeObject,
-  encodeObject,
-  valueBytesOf
-} from '../../../storage/versions/object-codec.ts'
-import {
-  hashObject,
   hasIntent,
   liveVersions,
+  type Version,
   type Versions
 } from '../../../storage/versions/version.ts'
-import type { KeysListed, ListedKey } from '../../peers/requests.ts'
 import { ownRequest, type RequestRecord } from '../../process/request-record.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { PeerLatencies } from '../read/peer-latencies.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
-import type { RowDigest } from '../read/replica-reader.ts'
+import { isSameRow, ListedRow } from './listed-row.ts'
 import type { ListingOptions, ListingRoundRequest, PageRequest } from './listing-round.ts'
 import { ListingRound, type ListingRoundResult } from './listing-round.ts'
-import { detailsOf, headersOf, isInRange, type ListedRow, orderOf } from './local-scan.ts'
+import { detailsOf, headersOf, orderOf } from './local-scan.ts'
+import { MergedRows } from './merged-rows.ts'
 
 /** A page ends once its keys and their details have this many bytes. */
 const pageBytesMax = 4 * mebi
 /** The memory that each further sibling of an entry takes, beside its metadata. */
 const siblingBytes = 512
 
-export interface PageEntry {
-  readonly key: Buffer
-  readonly isLive: boolean
-  /** The bytes of the live values. */
-  readonly bytes: number
-  /** The merged versions with empty values and without metadata. Empty without `withDead`, but see `PageRequest.withDetails`. */
-  readonly versions: Versions
-  /** What a read of the key would return. Null if the page has not brought it. See `PageRequest.valueMemory`. */
-  readonly whole: Versions | null
-  /** The row on which the quorum agrees, for `RequestOptions.listed`. Null if the replicas differ. */
-  readonly digest: RowDigest | null
-}
-
 export interface KeyPage {
   /** In the order of the range. */
-  readonly entries: readonly PageEntry[]
+  readonly entries: readonly ListedRow[]
   /** The next page lists `keysAfter(range, last)`. Null after the last page. */
   readonly last: Buffer | null
   /** The keys that the replicas have listed for this page, including the deleted ones. */
   readonly examined: number
 }
 
-/** A key of a round. `agreed` is its row if all replicas of the quorum have the same one, and there is no hint. */
-interface Candidate {
+/** A key of a round. It is its row if all replicas of the quorum have the same one, and there is no hint. */
+type Candidate = ListedRow | Undecided
+
+/** A key that must be read. */
+interface Undecided {
   readonly key: Buffer
-  readonly agreed: ListedRow | null
   /** The rows of the quorum, if they differ. */
-  readonly rows?: readonly (ListedKey | undefined)[]
+  readonly rows: readonly (ListedRow | undefined)[]
+}
+
+/** The keys of a round up to `bound`, which is null at the end of the range. `listed` counts the deleted ones too. */
+interface MergedRound {
+  readonly candidates: readonly Candidate[]
+  readonly bound: Buffer | null
+  readonly listed: number
 }
 
 /** Reads a consistent key by a command, which first resolves the intent of an atomic write. */
@@ -72,6 +63,8 @@ interface ResolvingReads {
 
 /** The most keys that are read at once because their replicas differ. */
 const readsAtOnce = 32
+/** A round of consistent keys waits this long for all replicas, as the read of a proposer does. */
+const allReplicasMsMax = 1000
 
 /**
  * Lists keys in the order of their bytes. A round merges the index ranges of the nodes. A key on which
@@ -110,10 +103,11 @@ export class Listings {
       Math.round(Math.log10(request.limit)),
       () => new PeerLatencies(this.#context)
     )
-    // Only a command shows what a consistent key has decided.
-    const valueMemory = typeOf(request.range) === 'consistent' ? undefined : request.valueMemory
+    const isConsistent = typeOf(request.range) === 'consistent'
+    const valueMemory = isConsistent ? undefined : request.valueMemory
+    const chosenMemory = isConsistent && !request.withDead ? request.valueMemory : undefined
     const paging = { ...request, valueMemory, deadline, latencies }
-    const entries: PageEntry[] = []
+    const entries: ListedRow[] = []
     let last: Buffer | null = null
     let bytes = 0
     let valueBytes = 0
@@ -122,22 +116,27 @@ export class Listings {
     try {
       do {
         const range: KeyRange = last === null ? request.range : keysAfter(request.range, last)
-        const round = await this.#round({ ...paging, range, limit: request.limit - entries.length })
-        const { candidates, bound, listed } = this.#merge(range, round, request)
+        const asked = { ...paging, range, limit: request.limit - entries.length }
+        const { candidates, bound, listed } =
+          (chosenMemory && (await this.#listChosen({ ...asked, valueMemory: chosenMemory }))) ??
+          this.#merge(asked, await this.#round(asked))
         examined += listed
-        const brought = sumOf(candidates, ({ agreed }) =>
-          agreed && isWhole(agreed) ? agreed.valueBytes : 0
+        const brought = sumOf(candidates, (one) =>
+          one instanceof ListedRow && one.whole !== null ? one.valueBytes : 0
         )
         valueBytes += brought
-        hasMemory = valueBytes < pageValueBytesMax && valueMemory?.tryKeep(brought) !== false
+        hasMemory =
+          valueBytes < pageValueBytesMax && request.valueMemory?.tryKeep(brought) !== false
         for (let next = 0; next < candidates.length;) {
           const some = nextCandidates(candidates, next, request.limit - entries.length)
-          const found = await Promise.all(some.map((one) => this.#decide(paging, one)))
-          for (const entry of found) if (entry !== null) entries.push(entry)
-          for (const [i, { key, agreed }] of some.entries()) {
-            const { versions = [] } = found[i] ?? {}
-            bytes += key.length + siblingBytes * Math.max(0, versions.length - 1)
-            if (request.withDetails) bytes += agreed?.headers.length || metaBytesOf(versions)
+          const found = some.every((one) => one instanceof ListedRow)
+            ? some
+            : await Promise.all(some.map((one) => this.#decide(paging, one)))
+          for (const entry of found) {
+            if (entry === null) continue
+            entries.push(entry)
+            bytes += entry.key.length + siblingBytes * Math.max(0, entry.versions.length - 1)
+            if (request.withDetails) bytes += entry.headers.length
           }
           next += some.length
           last = some.at(-1)?.key ?? last
@@ -176,7 +175,7 @@ export class Listings {
         withDead
       })
       const isFound = page.entries.some(
-        ({ isLive, versions }) => isLive || (orIntent && versions.some(hasIntent))
+        ({ live, versions }) => live || (orIntent && versions.some(hasIntent))
       )
       if (isFound || page.last === null) return isFound
       if (clock.monotonic() >= endMs) {
@@ -185,6 +184,29 @@ export class Listings {
       }
       range = keysAfter(range, page.last)
     }
+  }
+
+  /**
+   * Lists consistent keys with the values that need no command, by the rules 2, 3 and 5 in docs/internals/consistent.md: all replicas
+   * have the version, it is at or below the watermark, and it never expires. Returns null unless all replicas answer.
+   */
+  async #listChosen(request: ListingRoundRequest): Promise<MergedRound | null> {
+    const { cluster, clock, health, watermarks, partitionOf } = this.#context
+    const { phase, memberIds } = cluster.ring
+    if (phase !== 'settled' || !memberIds.every((id) => health.isWithinReach(id))) return null
+    const { deadline } = ownRequest(clock, Math.min(allReplicasMsMax, request.deadline.leftMs / 4))
+    const round = await this.#round({ ...request, r: 'all', sloppy: false, deadline }).catch(
+      () => null
+    )
+    const merged = round && this.#merge(request, round)
+    for (const row of merged?.candidates ?? []) {
+      if (!(row instanceof ListedRow) || row.whole === null) continue
+      const partition = partitionOf(row.objectKey ?? keyOf(request.range.bucket, row.key))
+      const isChosen = ({ dot, expiresAtMs }: Version) =>
+        expiresAtMs === 0 && watermarks.atOrBelow(partition, dot)
+      if (!row.whole.every(isChosen)) row.whole = null
+    }
+    return merged
   }
 
   /** Runs a round, and repeats it if the ring has changed meanwhile. Answers from two ring epochs do not form a quorum. */
@@ -218,54 +240,37 @@ export class Listings {
 
   /** Merges the answers up to `bound`, the first of their last keys. A node may have further keys beyond its own last. */
   #merge(
-    range: KeyRange,
-    { rows, hints, quorumOf }: ListingRoundResult,
-    { withDead, withDetails }: PageRequest
-  ) {
+    { range, withDead, withDetails }: PageRequest,
+    { rows, hints, quorumOf }: ListingRoundResult
+  ): MergedRound {
     const order = orderOf(range)
     const answers = [...rows, ...hints]
     const ends = answers.map(({ last }) => asBuffer(last)).filter((last) => last.length > 0)
     const [bound = null] = ends.sort(order)
-    const byKey = new Map<string, { key: Buffer; copies: Map<KeysListed, ListedKey> }>()
-    for (const answer of answers) {
-      for (const listed of answer.keys) {
-        const key = asBuffer(listed.key)
-        if (!isInRange(range, key) || (bound !== null && order(key, bound) > 0)) continue
-        const id = latin1Of(key)
-        const known = getOrCreate(byKey, id, () => ({ key, copies: new Map() }))
-        known.copies.set(answer, listed)
-      }
-    }
+    const merged = new MergedRows(answers, order)
+    const hasMore = (one?: ListedRow) =>
+      one !== undefined && (one.whole !== null || (withDetails && one.headers.length > 0))
     const candidates: Candidate[] = []
-    for (const { key, copies } of byKey.values()) {
-      const [first, ...others] = quorumOf(key).map((answer) => copies.get(answer))
-      const isHinted = hints.some((answer) => copies.has(answer))
-      const isAgreed = !isHinted && others.every((other) => isSameRow(first, other))
+    let listed = 0
+    for (let row = merged.next(bound); row !== null; row = merged.next(bound), listed++) {
+      const copies = quorumOf(row).map(merged.copyIn)
+      const first = copies[0]
+      const isAgreed = !hints.some(merged.copyIn) && copies.every((one) => isSameRow(first, one))
       if (!isAgreed || first?.objectHash.length === 0)
-        candidates.push({ key, agreed: null, rows: [first, ...others] })
+        candidates.push({ key: row.key, rows: copies })
       else if (first !== undefined && (first.live || withDead)) {
-        const hasMore = (one?: ListedKey) =>
-          one && (isWhole(one) || (withDetails && one.headers.length > 0))
         // The replica that was to send the details may have been late.
-        const agreed = [first, ...others].find(hasMore) ?? (withDetails ? null : first)
-        candidates.push({ key, agreed })
+        candidates.push(copies.find(hasMore) ?? (withDetails ? { key: row.key, rows: [] } : first))
       }
     }
-    return { candidates: candidates.sort((a, b) => order(a.key, b.key)), bound, listed: byKey.size }
+    return { candidates, bound, listed }
   }
 
   /** Returns the entry of a key, or null if the page omits it. */
-  async #decide(
-    paging: ListingRoundRequest,
-    { key, agreed, rows = [] }: Candidate
-  ): Promise<PageEntry | null> {
+  async #decide(paging: ListingRoundRequest, candidate: Candidate): Promise<ListedRow | null> {
+    if (candidate instanceof ListedRow) return candidate
     const { range, r, sloppy, withDead, withDetails, deadline } = paging
-    const whole = agreed && paging.valueMemory ? wholeOf(agreed) : null
-    if (agreed !== null && (!withDetails || whole !== null || agreed.headers.length > 0)) {
-      const { live: isLive, valueBytes: bytes, headers, objectHash } = agreed
-      const versions = headers.length > 0 ? decodeObject(headers) : []
-      return { key, isLive, bytes, versions, whole, digest: { objectHash, bytes } }
-    }
+    const { key, rows } = candidate
     const terms = { r, sloppy, atLeast: null }
     const objectKey = keyOf(range.bucket, key)
     let { versions } = await this.#reads.read(objectKey, terms, { deadline })
@@ -274,33 +279,19 @@ export class Listings {
       ({ versions } = await this.#consistentKeys.getStable(objectKey, { deadline }))
     // The read may have asked a node that does not count, in place of one that has listed a version.
     for (const row of paging.without?.length ? rows : []) {
-      if (row?.headers.length) versions = merge(versions, decodeObject(row.headers), modeOf(range))
+      if (row?.headers.length) versions = merge(versions, row.versions, modeOf(range))
     }
     const live = liveVersions(versions, this.#context.clock.now())
     if ((withDead ? versions : live).length === 0) return null
-    const bytes = valueBytesOf(live)
-    if (withDetails) {
-      const isWanted =
-        paging.valueMemory !== undefined && valueBytesOf(versions) <= inlineValueBytesMax
-      const small = isWanted ? versions : null
-      return {
-        key,
-        isLive: true,
-        bytes,
-        versions: copyOf(detailsOf(versions)),
-        whole: small,
-        digest: null
-      }
-    }
-    const headers = withDead ? copyOf(headersOf(versions)) : []
-    return {
-      key,
-      isLive: live.length > 0,
-      bytes,
-      versions: headers,
-      whole: null,
-      digest: null
-    }
+    const entry = new ListedRow(key, objectKey)
+    entry.live = live.length > 0
+    entry.valueBytes = valueBytesOf(live)
+    if (withDead) entry.headers = encodeObject(headersOf(versions), 'row')
+    if (!withDetails) return entry
+    entry.headers = encodeObject(detailsOf(versions), 'row')
+    if (paging.valueMemory !== undefined && valueBytesOf(versions) <= inlineValueBytesMax)
+      entry.whole = versions
+    return entry
   }
 }
 
@@ -309,33 +300,7 @@ function nextCandidates(candidates: readonly Candidate[], first: number, countMa
   const endMax = Math.min(candidates.length, first + countMax)
   let end = first
   for (let reads = 0; end < endMax && reads < readsAtOnce; end++) {
-    if (candidates[end]?.agreed === null) reads++
+    if (!(candidates[end] instanceof ListedRow)) reads++
   }
   return candidates.slice(first, end)
-}
-
-/** Returns versions that do not keep the buffer of their row in memory. */
-function copyOf(versions: Versions): Versions {
-  return decodeObject(encodeObject(versions, 'row'))
-}
-
-function metaBytesOf(versions: Versions): number {
-  return sumOf(versions, ({ meta }) => sumOf(meta, ([name, value]) => name.length + value.length))
-}
-
-function isWhole({ versions, object }: ListedRow): boolean {
-  return versions !== undefined || object.length > 0
-}
-
-/** Returns the versions that came with a row. A peer's object counts only if it has the hash on which the quorum agrees. */
-function wholeOf({ versions, object, objectHash }: ListedRow): Versions | null {
-  if (object.length === 0) return versions ?? null
-  const decoded = tryDecode(() => decodeForeignObject(object))
-  return decoded !== null && equalBytes(hashObject(decoded), objectHash) ? decoded : null
-}
-
-/** An expired value keeps its hash when a replica removes it, so the replicas must also agree that the key is live. */
-function isSameRow(a: ListedKey | undefined, b: ListedKey | undefined): boolean {
-  if (a === undefined || b === undefined) return a === b
-  return a.live === b.live && equalBytes(a.objectHash, b.objectHash)
 }

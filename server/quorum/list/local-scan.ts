@@ -11,11 +11,18 @@ import { unlessDamaged } from '../../../storage/rows/damage.ts'
 import { type KeyRange, scanIndex } from '../../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { rowOnly, rowUncached } from '../../../storage/rows/row-loader.ts'
-import { encodeObject, isLargeValue, valueBytesOf } from '../../../storage/versions/object-codec.ts'
-import { hasIntent, liveVersions, type Versions } from '../../../storage/versions/version.ts'
-import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/requests.ts'
+import { rowOnly } from '../../../storage/rows/row-loader.ts'
+import {
+  encodeObject,
+  isLargeValue,
+  isLockedObject,
+  isPlainObject,
+  valueBytesOf
+} from '../../../storage/versions/object-codec.ts'
+import { liveVersions, type Versions } from '../../../storage/versions/version.ts'
+import type { ListKeysRequest } from '../../peers/requests.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
+import { digestOfRows, ListedRow, type ListedRows } from './listed-row.ts'
 
 /** The most bytes in the entries of an answer, unless it has only one. */
 const answerBytesMax = (3 / 4) * messageBytesMax.call
@@ -29,14 +36,14 @@ const uncountedMax = 4096
 const cachedRowsMax = 128
 /** A scan loads this many rows first, which show how large its rows are. */
 const firstRowsMax = 32
-
-/** An entry of an answer. This node gives itself the `versions` of a row in the place of its `object`. */
-export interface ListedRow extends ListedKey {
-  readonly versions?: Versions
+const emptyAnswer: ListedRows = {
+  kind: 'keysListed',
+  keys: [],
+  last: noBytes,
+  served: noBytes,
+  servesAll: false,
+  digest: noBytes
 }
-
-/** An entry, with the bytes of its row if that is small and live. */
-type DescribedRow = { readonly listed: ListedRow; readonly smallBytes: number }
 
 /**
  * Answers one round of a listing with this node's rows, tombstones included, or with its hints. A damaged row and a
@@ -48,7 +55,7 @@ export async function scanLocal(
   context: CoordinatorContext,
   request: ListKeysRequest,
   peer: string | null
-): Promise<KeysListed> {
+): Promise<ListedRows> {
   const { bucket, start, end, reverse } = request
   const range = { bucket, start, end: end.length === 0 ? null : end, reverse }
   const limit = Math.max(1, Math.min(request.limit, listLimitMax))
@@ -70,7 +77,8 @@ export async function scanLocal(
   const markBefore = (partition: number) =>
     before?.[partition] ?? Number(ring.holds(partition, selfId))
   const rows = await listRows(context, request, { range, limit, peer, serves: markBefore })
-  const whole = { kind: 'keysListed', ...rows, served: noBytes, servesAll: true } as const
+  const content = request.digestOnly ? { keys: [], digest: digestOfRows(rows) } : null
+  const whole = { ...emptyAnswer, ...rows, ...content, servesAll: true }
   if (before === null && isSound()) return whole
   // A partition may have been found to be behind during the scan.
   const served = Uint8Array.from(allPartitions(ring), (one) => markOf(one) && markBefore(one))
@@ -98,15 +106,10 @@ interface Scan {
 async function listRows(
   context: CoordinatorContext,
   request: ListKeysRequest,
-  { range, limit, peer, serves }: Scan
-): Promise<Pick<KeysListed, 'keys' | 'last'>> {
-  const { store, partitionOf, clock } = context
-  const needs = limit <= cachedRowsMax ? rowOnly : rowUncached
-  const load = (name: Buffer) => {
-    const key = keyOf(range.bucket, name)
-    if (!serves(partitionOf(key))) return null
-    return store.withRows(key, needs, () => describeRow(context, request, key, peer))
-  }
+  scan: Scan
+): Promise<Pick<ListedRows, 'keys' | 'last'>> {
+  const { store, clock } = context
+  const { range, limit } = scan
   const endMs = clock.monotonic() + (request.workMs || Infinity)
   const smallBytesMax = request.objectBytes || Infinity
   const keys: ListedRow[] = []
@@ -120,60 +123,97 @@ async function listRows(
       rest,
       Math.min(sliceRowsMax, limit - counted + 1 + uncounted)
     )
-    const rows: (DescribedRow | null)[] = []
-    for (const [i, name] of slice.keys.entries()) {
-      if (i === rows.length) {
-        const count = Math.min(store.rowsAtOnce, last.length === 0 ? firstRowsMax : sliceRowsMax)
-        rows.push(
-          ...(await Promise.all(slice.keys.slice(i, i + count).map(async (one) => load(one))))
-        )
+    for (let at = 0; at < slice.keys.length;) {
+      const count = Math.min(store.rowsAtOnce, last.length === 0 ? firstRowsMax : sliceRowsMax)
+      const names = slice.keys.slice(at, at + count)
+      const rows = await describeRows(context, request, scan, names)
+      at += names.length
+      let i = 0
+      for (const name of names) {
+        const row = rows[i++]
+        if (row) bytes += entryOverheadBytes + name.length + row.headers.length + row.object.length
+        const isFull = (bytes > answerBytesMax && keys.length > 0) || smallBytes >= smallBytesMax
+        if (counted === limit || uncounted === uncountedMax || isFull) return { keys, last }
+        last = name
+        smallBytes += row?.smallBytes ?? 0
+        if (row?.live || (row && request.withDead)) counted++
+        else uncounted++
+        if (row) keys.push(row)
       }
-      const row = rows[i]?.listed
-      if (row) bytes += entryOverheadBytes + name.length + row.headers.length + row.object.length
-      const isFull = (bytes > answerBytesMax && keys.length > 0) || smallBytes >= smallBytesMax
-      if (counted === limit || uncounted === uncountedMax || isFull) return { keys, last }
-      last = name
-      smallBytes += rows[i]?.smallBytes ?? 0
-      if (row?.live || (row && request.withDead)) counted++
-      else uncounted++
-      if (row) keys.push(row)
     }
     rest = slice.rest
   }
   return { keys, last: noBytes }
 }
 
+/** Loads and describes the rows of these keys. A key that the answer leaves out gets null. */
+async function describeRows(
+  context: CoordinatorContext,
+  request: ListKeysRequest,
+  { range, limit, peer, serves }: Scan,
+  names: readonly Buffer[]
+): Promise<(ListedRow | null)[]> {
+  const { store, partitionOf } = context
+  const keys = names.map((name) => keyOf(range.bucket, name))
+  const isServed = (key: ObjectKey) => serves(partitionOf(key)) !== 0
+  const describe = (key: ObjectKey) => describeRow(context, request, key, peer)
+  if (limit > cachedRowsMax) {
+    const served = new Set(keys.filter(isServed))
+    const describeAll = () => keys.map((key) => (served.has(key) ? describe(key) : null))
+    return store.withManyRows([...served], 'transfer', describeAll)
+  }
+  const rows: (ListedRow | null)[] = []
+  const loads: Promise<unknown>[] = []
+  try {
+    for (const key of keys) {
+      const at = rows.push(null) - 1
+      if (!isServed(key)) continue
+      const loading = store.withRows(key, rowOnly, () => {
+        rows[at] = describe(key)
+      })
+      if (loading instanceof Promise) loads.push(loading)
+    }
+  } finally {
+    await Promise.all(loads)
+  }
+  return rows
+}
+
 /** Describes a loaded row. Returns null if the row has gone since the index was read. */
 function describeRow(
   { store, selfId, replicasOf }: CoordinatorContext,
-  { nowMs, withDead, withDetails, senders, objectBytes: wantedBytes }: ListKeysRequest,
+  { nowMs, withDead, withDetails, digestOnly, senders, objectBytes: wantedBytes }: ListKeysRequest,
   key: ObjectKey,
   peer: string | null
-): DescribedRow | null {
-  const found = unlessDamaged(() => ({ row: store.read(key) }))
-  if (found?.row === null) return null
-  if (found === null || (!withDead && found.row.versions.some(hasIntent)))
-    return { listed: undecided(key.key), smallBytes: 0 }
-  const { versions, objectHash, objectBytes } = found.row
-  const live = liveVersions(versions, nowMs)
-  const listed = {
-    key: key.key,
-    // The hash is a view of the row, and would keep all of it in memory.
-    objectHash: objectBytes.length > smallRowBytesMax ? new Uint8Array(objectHash) : objectHash,
-    live: live.length > 0,
-    valueBytes: valueBytesOf(live),
-    headers: withDead ? encodeObject(headersOf(versions), 'row') : noBytes,
-    object: noBytes
+): ListedRow | null {
+  const listed = new ListedRow(key.key, key)
+  const row = unlessDamaged(() => store.read(key) ?? 'gone')
+  if (row === 'gone') return null
+  if (row === null || (!withDead && isLockedObject(row.objectBytes))) return listed
+  const { objectHash, objectBytes } = row
+  const isShort = objectBytes.length <= smallRowBytesMax
+  // The hash is a view of the row, and would keep all of it in memory.
+  listed.objectHash = isShort ? objectHash : new Uint8Array(objectHash)
+  // A plain object is live and small, so a digest does without its versions.
+  if (digestOnly && isShort && isPlainObject(objectBytes)) {
+    listed.live = true
+    listed.smallBytes = objectBytes.length
+    return listed
   }
-  if (!listed.live) return { listed, smallBytes: 0 }
-  const isSmall = objectBytes.length <= smallRowBytesMax && !versions.some(isLargeValue)
-  const smallBytes = isSmall ? objectBytes.length : 0
-  if (senders.find((id) => replicasOf(key).includes(id)) !== selfId) return { listed, smallBytes }
+  const { versions } = row
+  const live = liveVersions(versions, nowMs)
+  listed.live = live.length > 0
+  listed.valueBytes = valueBytesOf(live)
+  if (withDead) listed.headers = encodeObject(headersOf(versions), 'row')
+  if (!listed.live) return listed
+  const isSmall = isShort && !versions.some(isLargeValue)
+  if (isSmall) listed.smallBytes = objectBytes.length
+  if (senders.find((id) => replicasOf(key).includes(id)) !== selfId) return listed
   if (withDetails && !(isSmall && wantedBytes > 0))
-    return { listed: { ...listed, headers: encodeObject(detailsOf(versions), 'row') }, smallBytes }
-  if (!isSmall) return { listed, smallBytes }
-  const whole = peer === null ? { versions } : { object: objectBytes }
-  return { listed: { ...listed, ...whole }, smallBytes }
+    listed.headers = encodeObject(detailsOf(versions), 'row')
+  else if (isSmall && peer === null) listed.whole = versions
+  else if (isSmall) listed.object = objectBytes
+  return listed
 }
 
 /** Like `headersOf`, with the content types and the metadata, and without receipts. */
@@ -200,17 +240,13 @@ export function headersOf(versions: Versions): Versions {
   })
 }
 
-function undecided(key: Uint8Array): ListedKey {
-  return { key, objectHash: noBytes, live: false, valueBytes: 0, headers: noBytes, object: noBytes }
-}
-
 /** Lists the first keys of a range that have a hint for one of the targets. */
 async function listHints(
   { hintStore }: CoordinatorContext,
   targets: readonly string[],
   range: KeyRange,
   limit: number
-): Promise<KeysListed> {
+): Promise<ListedRows> {
   const firstKeysOf = async (target: string) => {
     const keys: Buffer[] = []
     // One more key shows whether the range goes on.
@@ -230,13 +266,7 @@ async function listHints(
   const names = sorted.filter((name, i) => !equalBytes(name, sorted[i - 1] ?? noBytes))
   const listed = fitInListing(names.slice(0, limit), (name) => name)
   const last = names.length > listed.length ? (listed.at(-1) ?? noBytes) : noBytes
-  return {
-    kind: 'keysListed',
-    keys: listed.map(undecided),
-    last,
-    served: noBytes,
-    servesAll: false
-  }
+  return { ...emptyAnswer, keys: listed.map((name) => new ListedRow(name)), last }
 }
 
 /** Returns the first items whose names together fit into one answer. */

@@ -22,7 +22,7 @@ import { quorumOf, shortfall } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
 import { type FallbackPlan, Fallbacks } from '../sloppy-quorum.ts'
 import type { CoordinatorRole, KeyWrite, WriteResult, WriteTerms } from './key-write.ts'
-import { QuorumWrite, type WriteAction, type WriteSetup } from './quorum-write.ts'
+import { noActions, QuorumWrite, type WriteAction, type WriteSetup } from './quorum-write.ts'
 import { unknownOutcome } from './write-errors.ts'
 
 /** The targets of a write, chosen before anything is stored. */
@@ -107,16 +107,15 @@ export class WriteReplication {
   }
 
   #newAttempt(route: WriteRoute, ownCopy: WriteSetup['ownCopy']): Attempt {
-    const { selfId, cluster, health, partitionOf } = this.#context
+    const { selfId, cluster } = this.#context
     const { ring, replicas, quorum, handoff } = route
-    const filling = ring.filling === null ? [] : ring.pending(partitionOf(this.#key))
     const machine = new QuorumWrite({
       selfId,
       replicas,
       quorum,
       ownCopy,
       handoff,
-      pending: filling.filter((id) => health.accepts(id, this.#kind)),
+      pending: ring.filling === null ? [] : this.#fillingOn(ring),
       isFar: (id) => cluster.isFar(id),
       takeFallback: (replica) => this.#takeFallback(replica)
     })
@@ -129,12 +128,17 @@ export class WriteReplication {
     }
   }
 
+  #fillingOn(ring: Ring): string[] {
+    const { health, partitionOf } = this.#context
+    return ring.pending(partitionOf(this.#key)).filter((id) => health.accepts(id, this.#kind))
+  }
+
   #start(): void {
     const attempt = this.#attempt
     const { machine } = attempt
     const onDisk = (state: 'durable' | 'lost') => {
       this.#noteWait(this.#context.selfId, this.#startedMs)
-      this.#endWait(attempt, () => machine.stagedCopyIs(state))
+      this.#endWait(attempt, machine.stagedCopyIs(state))
     }
     this.#openWaits++
     this.#staged.durable.then(
@@ -158,9 +162,9 @@ export class WriteReplication {
     this.#start()
   }
 
-  /** Passes the end of a wait to the machine, unless a later attempt has replaced it. */
-  #endWait(attempt: Attempt, event: () => readonly WriteAction[]): void {
-    if (attempt === this.#attempt) this.#perform(attempt, event())
+  /** Ends a wait, and carries out the actions with which the machine has answered it, unless a later attempt has replaced it. */
+  #endWait(attempt: Attempt, actions: readonly WriteAction[] = noActions): void {
+    if (attempt === this.#attempt) this.#perform(attempt, actions)
     this.#openWaits--
     if (this.#openWaits > 0) return
     this.#memory.release()
@@ -218,12 +222,12 @@ export class WriteReplication {
     if (isReplica && outcome.kind === 'acknowledged')
       this.#context.local.quarantine(this.#key, outcome.quarantined)
     else if (isReplica) attempt.failures = new Map(attempt.failures).set(node, outcome)
-    this.#endWait(attempt, () => {
-      if (outcome.kind === 'acknowledged') machine.acknowledge(receiver)
-      else if (!this.#isOutdated(attempt)) return machine.fail(receiver, failureReasonOf(outcome))
-      else if (isReplica || hintFor !== '') this.#restart()
-      return []
-    })
+    if (attempt !== this.#attempt) return this.#endWait(attempt)
+    if (outcome.kind === 'acknowledged') machine.acknowledge(receiver)
+    else if (!this.#isOutdated(attempt))
+      return this.#endWait(attempt, machine.fail(receiver, failureReasonOf(outcome)))
+    else if (isReplica || hintFor !== '') this.#restart()
+    this.#endWait(attempt)
   }
 
   /** Keeps this node's watermark reports below the write for as long as the fallback may hold a hint of it. */
@@ -258,7 +262,7 @@ export class WriteReplication {
   #mergeMetadata(attempt: Attempt, replica: string): void {
     this.#openWaits++
     this.#context.peers.gossipMetadata(replica, this.#deadline.leftMs, () =>
-      this.#endWait(attempt, () => attempt.machine.resend(replica))
+      this.#endWait(attempt, attempt.machine.resend(replica))
     )
   }
 
@@ -270,10 +274,8 @@ export class WriteReplication {
     const { generations } = cluster
     const isOpen = !generations.isDropped(bucket) && !generations.isFenced(bucket, 'confirmations')
     const counts = isStored && isOpen && !this.#isOutdated(attempt)
-    this.#endWait(attempt, () => {
-      attempt.machine.storedHere(counts ? 'acknowledged' : 'failed')
-      return []
-    })
+    attempt.machine.storedHere(counts ? 'acknowledged' : 'failed')
+    this.#endWait(attempt)
   }
 
   #noteWait(nodes: string | readonly string[], sinceMs: number): void {

@@ -318,6 +318,7 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       senders: fc.array(text, { maxLength: 3 }),
       objectBytes: uint32,
       withDetails: fc.boolean(),
+      digestOnly: bool,
       workMs: uint32
     },
     plain
@@ -343,7 +344,8 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       ),
       last: bytes,
       served: bytes,
-      servesAll: bool
+      servesAll: bool,
+      digest: bytes
     },
     plain
   ),

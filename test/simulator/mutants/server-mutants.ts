@@ -118,7 +118,7 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'storage/versions/dot-generator.ts',
-        find: '[...unseen, ...this.openStampsOf(key)]',
+        find: '[...unseen, ...stamps]',
         replace: 'unseen'
       }
     ]
@@ -466,9 +466,22 @@ export const serverMutants: readonly Mutant[] = [
     situation: laggingReplicas,
     edits: [
       {
-        file: 'server/quorum/list/listings.ts',
+        file: 'server/quorum/list/listed-row.ts',
         find: 'a.live === b.live && equalBytes(a.objectHash, b.objectHash)',
         replace: 'a.live === b.live'
+      }
+    ]
+  },
+  {
+    name: 'page-digest-omits-the-rows',
+    rule: 'The digest of a page covers the hash of each row.',
+    caughtBy: ['listing'],
+    situation: laggingReplicas,
+    edits: [
+      {
+        file: 'server/quorum/list/listed-row.ts',
+        find: '.lengthPrefixed(objectHash)',
+        replace: '.lengthPrefixed(objectHash.subarray(0, 0))'
       }
     ]
   },

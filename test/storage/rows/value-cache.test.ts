@@ -55,7 +55,17 @@ test('a large value is read from the disk once, until it is replaced or evicted'
   await write('k', large('c'), false)
   assert.deepEqual([await read('k'), await read('k')], ['bc 2', 'bc 0'])
   for (const name of ['x', 'y', 'z']) await write(name, large(name)).then(() => read(name))
+  assert.equal(await read('k'), 'bc 0', 'one read evicts nothing')
+  for (const name of ['x', 'y', 'z']) await read(name)
   assert.equal(await read('k'), 'bc 2')
+})
+
+test('exports that exceed the cache evict no value', async () => {
+  const { write, read } = await open()
+  const names = Array.from({ length: 10 }, (_, i) => `exported ${i}`)
+  for (const name of ['hot', ...names]) await write(name, large('a'))
+  for (const name of ['hot', ...names, ...names]) await read(name)
+  assert.equal(await read('hot'), 'a 0')
 })
 
 test('a replaced value gives its room back', async () => {

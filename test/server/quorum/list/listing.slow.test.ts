@@ -117,6 +117,7 @@ describe('a listing in a simulated cluster', () => {
       senders: [],
       objectBytes: 0,
       withDetails: false,
+      digestOnly: false,
       workMs: 0,
       ...range,
       limit: 1000,
