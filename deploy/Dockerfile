@@ -28,13 +28,10 @@ COPY --from=build /image /
 COPY --from=build --chown=1000:1000 /data /var/lib/anneal
 COPY --from=build --chown=1000:1000 /data /backups
 
-# The glibc settings return freed memory to the system sooner, and put large blocks into huge pages.
-# More threads let a node keep more disk reads in flight.
+# More threads let a node keep more disk reads in flight. Without a limit, glibc would give each of them a heap of its own.
 ENV NODE_ENV=production \
     UV_THREADPOOL_SIZE=16 \
     MALLOC_ARENA_MAX=2 \
-    MALLOC_MMAP_THRESHOLD_=131072 \
-    GLIBC_TUNABLES=glibc.malloc.hugetlb=1 \
     ANNEAL_DATA=/var/lib/anneal \
     ANNEAL_HTTP=0.0.0.0:8801 \
     ANNEAL_PEER=0.0.0.0:9801
