@@ -1,7 +1,11 @@
+import { kibi } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
 import type { Place } from '../rows/database.ts'
 import type { FileTable, ValueFile } from './file-table.ts'
 import type { Files, NewFile } from './files.ts'
+
+/** Records wait for their batch until they have this size together. A write costs as much CPU time as a copy of 100 KB. */
+const gatheredBytesMax = 512 * kibi
 
 /**
  * Appends records to the open file, and begins a new file when that is full. Each start begins a new one too, so no file is ever
@@ -17,20 +21,22 @@ export class Appender {
   /** The file that the running step writes to. It lags behind `open`. */
   #handle: NewFile | null = null
   /** The records of a write that has not begun. */
-  #gathered: Buffer[] | null = null
+  #gathered: Buffer[] = []
+  #gatheredBytes = 0
 
   constructor(files: Files, table: FileTable) {
     this.#files = files
     this.#table = table
   }
 
-  /** Begins to write a record. Its parts must not change before `written` has resolved. */
+  /** Adds a record. Its parts must not change before `written` has resolved. */
   append(parts: readonly Buffer[]): Place {
     const length = sumOf(parts, (part) => part.length)
     if (this.open !== null && this.open.size + length > this.#files.fileBytes) this.seal()
     this.open ??= this.#create()
-    this.#gathered ??= this.#gather()
     this.#gathered.push(...parts)
+    this.#gatheredBytes += length
+    if (this.#gatheredBytes >= gatheredBytesMax) this.#writeGathered()
     const place = { file: this.open.number, offset: this.open.size, length }
     this.open.size += length
     this.open.pendingBytes += length
@@ -39,7 +45,7 @@ export class Appender {
 
   seal(): void {
     this.open = null
-    this.#gathered = null
+    this.#writeGathered()
     this.#addStep(async () => {
       await this.#handle?.sync()
       await this.#closeHandle()
@@ -48,12 +54,13 @@ export class Appender {
 
   /** Resolves when all records so far are in their files. */
   written(): Promise<void> {
+    this.#writeGathered()
     return this.#last
   }
 
   /** Resolves when all records so far are durable. Later ones are written meanwhile. */
   synced(): Promise<void> {
-    return this.#last.then(() => this.#handle?.sync())
+    return this.written().then(() => this.#handle?.sync())
   }
 
   async close(): Promise<void> {
@@ -72,13 +79,10 @@ export class Appender {
     return file
   }
 
-  #gather(): Buffer[] {
-    const parts: Buffer[] = []
-    this.#addStep(async () => {
-      if (this.#gathered === parts) this.#gathered = null
-      await this.#handle?.append(parts)
-    })
-    return parts
+  #writeGathered(): void {
+    const parts = this.#gathered.splice(0)
+    this.#gatheredBytes = 0
+    if (parts.length > 0) this.#addStep(async () => this.#handle?.append(parts))
   }
 
   async #closeHandle(): Promise<void> {

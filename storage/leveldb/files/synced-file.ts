@@ -9,7 +9,7 @@ import type { SyncedMark } from '../batch-chain.ts'
 
 export const syncedFileName = 'synced'
 /** The pause after a write. A write for each batch would take 4 % of the time of a small put. */
-const pauseMs = 20
+const pauseMs = 50
 const sealKey = Buffer.from(syncedFileName)
 const encode = (number: number) => encodeSealed(sealKey, new ByteWriter(8).uint48(number).finish())
 
