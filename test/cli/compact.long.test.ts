@@ -29,9 +29,15 @@ test('`anneal compact --watch` returns when the dead bytes that the status shows
     assert.equal(exitCode, 0)
     return stdout.toString()
   }
-  assert.match(await run('status', '--all'), /live +dead .*\nn1 +51\d(\.\d)? KiB +51\d(\.\d)? KiB/)
+  assert.match(
+    await run('status', '--all'),
+    /dead in files .*\nn1 +51\d(\.\d)? KiB +51\d(\.\d)? KiB/
+  )
   const { nodes } = JSON.parse(await run('compact', '--watch', '--json'))
   const { state, storage } = nodes[0].compaction
   assert.equal(state, 'done')
-  assert.ok(storage.deadBytes < 1024 && storage.liveBytes > 512 * 1024, JSON.stringify(storage))
+  assert.ok(
+    storage.deadBytes + storage.fileDeadBytes < 1024 && storage.liveBytes > 512 * 1024,
+    JSON.stringify(storage)
+  )
 })

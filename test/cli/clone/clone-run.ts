@@ -52,10 +52,14 @@ export async function wipe(node: ServerProcess, witness: ServerProcess): Promise
   )
 }
 
-/** Lists the tables that have arrived in the unfinished clone of a node. */
+/** Lists the tables and value files that have arrived in the unfinished clone of a node. */
 export function copiedTables({ settings }: ServerProcess): string[] {
   try {
-    return readdirSync(join(settings.data, 'db.clone')).filter((name) => name.endsWith('.ldb'))
+    const paths = readdirSync(join(settings.data, 'db.clone'), {
+      recursive: true,
+      encoding: 'utf8'
+    })
+    return paths.filter((path) => /\.(ldb|values)$/.test(path))
   } catch {
     return []
   }

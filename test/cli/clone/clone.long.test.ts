@@ -102,7 +102,8 @@ test('a source that has not heard the third replica since its start is refused',
 })
 
 test('a damaged table is refused, and the other twin serves the clone', async (t) => {
-  const { n1, n2, n3 } = await wipedCluster(t)
+  // Below level 5, the large values lie in tables.
+  const { n1, n2, n3 } = await wipedCluster(t, { set: [smallTables, 'cluster.maxFeatureLevel=4'] })
   await runAnneal(['compact', '--watch', '--node', n1.url])
   const database = join(n1.settings.data, 'db')
   const { tables } = await readLevelManifest(database)

@@ -231,7 +231,8 @@ test('a damaged database that is salvaged on a full disk is kept until there is 
   await node.end('SIGKILL')
   await rm(node.settings.data, { recursive: true })
   await truncate(join(disk, 'ballast'), 0)
-  await node.start()
+  // A salvage only links value files, so the values must lie in tables.
+  await node.start(['cluster.maxFeatureLevel=4'])
   const value = randomBytes(valueBytes)
   for (let i = 0; i < 60; i++) {
     const written = await put(node.url, `/kv/damaged/${i}`, value)
