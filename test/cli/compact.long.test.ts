@@ -7,6 +7,7 @@ import { test } from 'node:test'
 import { freePorts } from '../processes/harness/free-ports.ts'
 import { runAnneal } from '../processes/harness/run-anneal.ts'
 import { ServerProcess } from '../processes/harness/server-process.ts'
+import { valueFilesOf } from '../storage/values/overwrites.ts'
 
 test('`anneal compact --watch` returns when the dead bytes that the status shows are gone', async (t) => {
   const data = await mkdtemp(join(tmpdir(), 'anneal-compact-'))
@@ -19,10 +20,16 @@ test('`anneal compact --watch` returns when the dead bytes that the status shows
   })
   node.spawn()
   await node.waitReady()
+  const put = (key) =>
+    fetch(`${node.url}/kv/b/${key}`, { method: 'PUT', body: randomBytes(512 * 1024) })
+  // A new node writes files only once its directory has recorded the feature level.
+  await node.until('writes value files', async () => {
+    await fetch(`${node.url}/kv/b/deleted`, { method: 'DELETE' })
+    await put('deleted')
+    return valueFilesOf(node).length > 0
+  })
   // The dead bytes stay below 1 MiB, so that the node does not compact them by itself.
-  for (const key of ['kept', 'deleted']) {
-    await fetch(`${node.url}/kv/b/${key}`, { method: 'PUT', body: randomBytes(512 * 1024) })
-  }
+  await put('kept')
   await fetch(`${node.url}/kv/b/deleted`, { method: 'DELETE' })
   const run = async (...args: string[]) => {
     const { exitCode, stdout } = await runAnneal([...args, '--node', node.url])
