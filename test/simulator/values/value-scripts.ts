@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import type { Script } from '../consistent/stage.ts'
 import { ValueLife } from './value-life.ts'
 
-const lives = Number(process.env['VALUE_LIVES'] ?? 20)
+const lives = Number(process.env['VALUE_LIVES'] ?? 60)
 
 /** The script for docs/internals/value-files.md. It plays on a disk of its own, so that no replica hides a fault. */
 export const valueScripts = {
