@@ -1,6 +1,6 @@
-import { checksumBytes } from '../../core/hash.ts'
+import { encodeSealed } from '../rows/row-codec.ts'
 import type { Files } from './files.ts'
-import { bodyOf, type RecordHead } from './record.ts'
+import { encodeRecord } from './record.ts'
 
 const samples = 256
 /** Among the 1,024 sampled bytes of a random value, this many pairs are equal, give or take 45. */
@@ -36,21 +36,17 @@ export function mayCompress(value: Buffer): boolean {
   return equalPairs > 1.15 * equalPairsOfRandom
 }
 
-/** Returns the compressed form of a value, or the value itself if that gains too little. */
-export async function contentOf(files: Files, value: Buffer): Promise<Buffer> {
-  const compressed = await files.compress(value)
-  return compressed.length <= value.length * compressedShareMax ? compressed : value
-}
-
-/** Returns the value of a compressed record as `encodeSealed` would, or null if it cannot be expanded. */
-export async function expanded(
+/**
+ * Returns the record of a value that may compress. It stays as it is if that gains too little, or fails. The checksum is compressed
+ * with the value, which costs a copy here and saves one in every read.
+ */
+export async function compressedRecord(
   files: Files,
-  record: Buffer,
-  head: RecordHead
-): Promise<Buffer | null> {
-  const body = bodyOf(record, head)
-  const value = await files
-    .expand(body.subarray(checksumBytes), head.expandedSize)
-    .catch(() => null)
-  return value && Buffer.concat([body.subarray(0, checksumBytes), value])
+  key: Buffer,
+  value: Buffer
+): Promise<Buffer[]> {
+  const body = encodeSealed(key, value)
+  const compressed = await files.compress(body).catch(() => body)
+  if (compressed.length > body.length * compressedShareMax) return encodeRecord(key, [body])
+  return encodeRecord(key, [compressed], body.length)
 }

@@ -2,14 +2,14 @@
  * The stored forms of a value in a file. The numbers are big-endian.
  *
  *   place     file 6 | offset 4 | length 4
- *   record    CRC-32 4 | length 4 | expanded size 4 | key length 2 | key | checksum 8 | content
+ *   record    CRC-32 4 | length 4 | expanded size 4 | key length 2 | key | body
  *
- * A place is the content of the value's row. The CRC covers the head, which ends with the row's key. The checksum is that of
- * `encodeSealed`, over the key and the value before any compression. The expanded size is 0 if the content is the value itself.
+ * A place is the content of the value's row. The CRC covers the head, which ends with the row's key. The body is what
+ * `encodeSealed` returns: a checksum over the key and the value, and the value. It is compressed as a whole, unless the expanded size is 0.
  */
 
 import { crc32 } from 'node:zlib'
-import { checksum64, checksumBytes } from '../../core/hash.ts'
+import { sumOf } from '../../core/lists.ts'
 import type { Place } from '../rows/database.ts'
 import { isValueRowKey } from '../rows/keys.ts'
 
@@ -42,17 +42,15 @@ export function isSamePlace(a: Place | null, b: Place): boolean {
   return a?.file === b.file && a.offset === b.offset && a.length === b.length
 }
 
-/** Returns the parts of a record. `content` is the value, or its compressed form. It is not copied. */
-export function encodeRecord(key: Buffer, value: Buffer, content: Buffer): Buffer[] {
-  const headBytes = keyOffset + key.length
-  const start = Buffer.allocUnsafe(headBytes + checksumBytes)
-  start.writeUInt32BE(start.length + content.length, 4)
-  start.writeUInt32BE(content === value ? 0 : value.length, 8)
-  start.writeUInt16BE(key.length, 12)
-  start.set(key, keyOffset)
-  start.writeUInt32BE(crc32(start.subarray(crcBytes, headBytes)))
-  start.set(checksum64(key, value), headBytes)
-  return [start, content]
+/** Returns the parts of a record. Those of the body are not copied. */
+export function encodeRecord(key: Buffer, body: readonly Buffer[], expandedSize = 0): Buffer[] {
+  const head = Buffer.allocUnsafe(keyOffset + key.length)
+  head.writeUInt32BE(head.length + sumOf(body, ({ length }) => length), 4)
+  head.writeUInt32BE(expandedSize, 8)
+  head.writeUInt16BE(key.length, 12)
+  head.set(key, keyOffset)
+  head.writeUInt32BE(crc32(head.subarray(crcBytes)))
+  return [head, ...body]
 }
 
 /** Returns null unless the bytes begin with an intact head. The key shares their memory. */
@@ -71,7 +69,7 @@ export function headOfOwn(key: Buffer, record: Buffer): RecordHead | null {
   return head?.length === record.length && head.key.equals(key) ? head : null
 }
 
-/** Returns the checksum and the content of a record, without a copy. */
+/** Returns the body of a record, without a copy. */
 export function bodyOf(record: Buffer, { key }: RecordHead): Buffer {
   return record.subarray(keyOffset + key.length)
 }

@@ -2,6 +2,7 @@
 
 import { latin1Of, noBytes } from '../../core/bytes.ts'
 import { valueFilesLevel } from '../../core/feature-level.ts'
+import { checksum64 } from '../../core/hash.ts'
 import { batches, sumOf } from '../../core/lists.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
 import { Mutex } from '../counts/mutex.ts'
@@ -9,7 +10,7 @@ import type { Database, DatabaseOperation, LargeValues, Place } from '../rows/da
 import { isValueRowKey } from '../rows/keys.ts'
 import { sealedPut } from '../rows/row-operations.ts'
 import { Appender } from './appender.ts'
-import { contentOf, expanded, mayCompress } from './compression.ts'
+import { compressedRecord, mayCompress } from './compression.ts'
 import { deadBytesOf, type FileTable, type ValueFile } from './file-table.ts'
 import type { Files } from './files.ts'
 import { bodyOf, encodePlace, encodeRecord, headOfOwn, isSamePlace, placeIn } from './record.ts'
@@ -85,10 +86,9 @@ export class ValueFiles implements LargeValues {
 
   readonly put = (key: Buffer, value: Buffer): DatabaseOperation => {
     if (!this.isOn) return sealedPut(key, value)
-    const append = (content: Buffer) => this.appender.append(encodeRecord(key, value, content))
     const place = mayCompress(value)
-      ? contentOf(this.files, value).then(append, () => append(value))
-      : append(value)
+      ? compressedRecord(this.files, key, value).then((record) => this.appender.append(record))
+      : this.appender.append(encodeRecord(key, [Buffer.from(checksum64(key, value)), value]))
     return { type: 'put', key, value, place }
   }
 
@@ -154,7 +154,8 @@ export class ValueFiles implements LargeValues {
     const record = await this.read(place)
     const head = headOfOwn(key, record)
     if (head?.expandedSize === 0) return bodyOf(record, head)
-    if (head !== null) return (await expanded(this.files, record, head)) ?? noBytes
+    if (head !== null)
+      return this.files.expand(bodyOf(record, head), head.expandedSize).catch(() => noBytes)
     // Rule 8: the mover may have deleted the file since the row was read.
     const [again] = await this.rows.getMany([key])
     if (!isSamePlace(placeIn(key, again), place)) return this.#valueOf(key, again)

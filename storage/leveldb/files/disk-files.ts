@@ -1,11 +1,11 @@
 import { type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { constants, zstdCompress, zstdDecompress } from 'node:zlib'
+import { constants, zstdCompress, zstdDecompress, zstdDecompressSync } from 'node:zlib'
 import { LRUCache } from 'lru-cache'
 import { noBytes } from '../../../core/bytes.ts'
 import { codeOf } from '../../../core/errors.ts'
-import { mebi } from '../../../core/limits.ts'
+import { kibi, mebi } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/lists.ts'
 import { type Files, type NewFile, valueFileName } from '../../values/files.ts'
 import { type LevelOptions, valueFilesMin } from '../level-options.ts'
@@ -17,6 +17,8 @@ export const valuesFolder = 'values'
 const fileBytesMax = 32 * mebi
 /** A file is opened anew after this time, because an open one stays readable after someone has deleted it. */
 const handleMsMax = 10_000
+/** A value of this size expands in a tenth of a millisecond. A job of the thread pool would cost the event loop more. */
+const expandedInPlaceMax = 128 * kibi
 
 const compress = promisify(zstdCompress)
 const decompress = promisify(zstdDecompress)
@@ -118,8 +120,11 @@ export class DiskFiles implements Files {
     return compress(value, { params, pledgedSrcSize: value.length, chunkSize: value.length })
   }
 
-  expand(bytes: Buffer, size: number): Promise<Buffer> {
-    return decompress(bytes, { chunkSize: size + 1, maxOutputLength: size })
+  async expand(bytes: Buffer, size: number): Promise<Buffer> {
+    const options = { chunkSize: size + 1, maxOutputLength: size }
+    return size <= expandedInPlaceMax
+      ? zstdDecompressSync(bytes, options)
+      : decompress(bytes, options)
   }
 
   async close(): Promise<void> {

@@ -1,6 +1,5 @@
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { noBytes } from '../../../core/bytes.ts'
-import { checksumBytes } from '../../../core/hash.ts'
 import type { Timers } from '../../../core/ports.ts'
 import type { Files, NewFile } from '../../../storage/values/files.ts'
 import { bodyOf, headOfOwn, placeIn } from '../../../storage/values/record.ts'
@@ -152,8 +151,7 @@ export class SimFiles {
     const body = bodyOf(record, head)
     if (head.expandedSize === 0) return body
     try {
-      const value = zstdDecompressSync(body.subarray(checksumBytes))
-      return Buffer.concat([body.subarray(0, checksumBytes), value])
+      return zstdDecompressSync(body)
     } catch {
       return noBytes
     }

@@ -68,7 +68,7 @@ test('a value reaches its file without a copy, and a batch without one touches n
   const [append, synced] = ['append', 'synced'].map((name) => t.mock.method(values.appender, name))
   const value = randomBytes(5000)
   await put(0, value)
-  assert.equal(append.mock.calls[0].arguments[0][1], value)
+  assert.equal(append.mock.calls[0].arguments[0].at(-1), value)
   await database.batch([{ type: 'put', key: Buffer.from('o1'), value }])
   assert.deepEqual([append.mock.callCount(), synced.mock.callCount()], [1, 1])
 })
