@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { cpSync, existsSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { ClusterProcess } from '../../processes/harness/cluster-process.ts'
 import { runAnneal } from '../../processes/harness/run-anneal.ts'
 import { bytesIn } from '../../support/directory-bytes.ts'
@@ -32,6 +31,7 @@ async function anneal(...args: string[]): Promise<string> {
 /** Restarts n3 until its scrub finds nothing, which takes one round of repair after the damage. */
 async function assertHeals(): Promise<void> {
   await n3.until('finds the damage', async () => (await damaged()) > 0)
+  await cluster.ready()
   await anneal('repair', '--all', '--watch')
   await n3.end('SIGTERM')
   await n3.start()
@@ -57,16 +57,18 @@ test('a snapshot of the volume is whole while the mover runs', async () => {
 test('a clone is whole while the mover of its source runs', async () => {
   await n3.end('SIGTERM')
   const { id, data, http, peer, seeds } = n3.settings
-  rmSync(data, { recursive: true })
   const flags = Object.entries({ id, data, http, peer, seeds: seeds.join(), from: n1.url })
   const args = flags.flatMap(([name, value]) => [`--${name}`, value])
-  const before = await moved(n1)
-  const run = await load.during(async () => {
-    await sleep(1000)
-    return runAnneal(['clone', ...args, '--set', 'cluster.partitions=16'])
-  })
-  assert.equal(run.exitCode, 0, run.stderr)
-  assert.ok((await moved(n1)) > before && valueFilesOf(n3).length > 5)
+  // The mover pauses between two files, so a clone may miss it.
+  const cloneMeetsMover = async () => {
+    rmSync(data, { recursive: true })
+    const before = await moved(n1)
+    const run = await runAnneal(['clone', ...args, '--set', 'cluster.partitions=16'])
+    assert.equal(run.exitCode, 0, run.stderr)
+    return (await moved(n1)) > before
+  }
+  await load.during(() => n1.until('moves values during a clone', cloneMeetsMover))
+  assert.ok(valueFilesOf(n3).length > 5, valueFilesOf(n3).join())
   await cluster.startAll()
   await assertWhole(n3)
   await load.expectation()(n3)
