@@ -1,4 +1,4 @@
-import { leavesPerPartition } from '../../core/limits.ts'
+import { inlineValueBytesMax, leavesPerPartition } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
@@ -22,11 +22,13 @@ export interface PeriodicScrubOptions {
 
 /** The least rate, at which a small database is done long before the period ends. It costs about a hundredth of a core. */
 const rowsPerMsMin = 1
+/** Large values lower that rate to this. At 1,000 values of 100 KB a second, the scrub would compete with the clients. */
+const bytesPerMsUnhurried = inlineValueBytesMax
 /** After a pass, the scrub sleeps one interval for this many rows, so that a small database is not reread endlessly. */
 const rowsPerIntervalOfSleep = 500
 /** The scrub aims to finish within this part of the period. The rest absorbs the governor's pauses. */
 const plannedShare = 0.8
-/** A step and its sleep last less than half a second, so the timer is not held back like the poll of an idle node. */
+/** With small values, a step and its sleep last less than half a second, so the timer is not held back like the poll of an idle node. */
 const rowsPerStep = 400
 /** Timers overflow after 24 days. */
 const sleepMsMax = 14 * 24 * 3_600_000
@@ -84,7 +86,8 @@ export class PeriodicScrub {
     }
     if (takenMs >= this.#recordedMs + recordEveryMs) await this.#record(takenMs)
     const requiredRate = this.#rowsLeft() / Math.max(1, periodMs * plannedShare - takenMs)
-    const byPeriodMs = rows / Math.max(rowsPerMsMin, requiredRate)
+    const unhurriedMs = Math.max(rows / rowsPerMsMin, bytes / bytesPerMsUnhurried)
+    const byPeriodMs = requiredRate > 0 ? Math.min(unhurriedMs, rows / requiredRate) : unhurriedMs
     const byBudgetMs = (1000 * bytes) / (governor.pace.bytesPerSecond || Infinity)
     return Math.max(0, Math.max(byPeriodMs, byBudgetMs) - (nowMs - stepBeganMs))
   }

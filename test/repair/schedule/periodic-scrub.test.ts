@@ -5,10 +5,10 @@ import { PeriodicScrub } from '../../../repair/schedule/periodic-scrub.ts'
 
 const hourMs = 3_600_000
 const leafCount = 16 * 1024
-const rowBytes = 100
+const smallRowBytes = 100
 
 /** A node with evenly filled leaves, whose time passes only in the sleeps of the scrub. */
-function nodeWith(rowsPerLeaf: number, bytesPerSecond = 2 ** 30) {
+function nodeWith(rowsPerLeaf: number, bytesPerSecond = 2 ** 30, rowBytes = smallRowBytes) {
   const records = new Map<string, Buffer>()
   const node = { nowMs: 0, pace: { state: 'running', bytesPerSecond, reason: null } as Pace }
   const start = () =>
@@ -56,6 +56,17 @@ test('a pass ends within the period, whatever the number of rows', async () => {
   }
 })
 
+test('a pass over large values hurries only as far as the period demands', async () => {
+  const gigabytesInAnHour = async (rowsPerLeaf: number) => {
+    const { start, run } = nodeWith(rowsPerLeaf, 2 ** 30, 100_000)
+    const scrub = start()
+    await run(scrub, hourMs)
+    return Math.round(scrub.counters.rows / 10_000)
+  }
+  assert.equal(await gigabytesInAnHour(20), 15)
+  assert.equal(await gigabytesInAnHour(500), 102)
+})
+
 test('a pass keeps its position and its deadline across a restart', async () => {
   const { start, run } = nodeWith(5000)
   await run(start(), 6 * hourMs)
@@ -78,6 +89,6 @@ test('a pass reads nothing while repair is paused, and makes up for it', async (
 })
 
 test("a pass stays within the governor's bandwidth, even if it is late then", async () => {
-  const { start, run } = nodeWith(5000, (5000 * leafCount * rowBytes) / (20 * 3600))
+  const { start, run } = nodeWith(5000, (5000 * leafCount * smallRowBytes) / (20 * 3600))
   assert.equal(await run(start()), 20)
 })
