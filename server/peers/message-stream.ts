@@ -6,7 +6,7 @@ import {
   type MessageShape,
   toBinary
 } from '@bufbuild/protobuf'
-import { asBuffer, ByteWriter, noBytes, varintRoom } from '../../core/bytes.ts'
+import { asBuffer, ByteWriter, noBytes, totalLength, varintRoom } from '../../core/bytes.ts'
 import { CallError, checkInput, DecodeError, messageOf } from '../../core/errors.ts'
 import { chunkedBytesMax, kibi, messageBytesMax } from '../../core/limits.ts'
 import type { ByteStream } from '../../core/ports.ts'
@@ -82,14 +82,14 @@ export class MessageStream<In extends DescMessage, Out extends DescMessage> {
     // A page of a fill fits into one chunk, which its receiver need not copy.
     const chunkBytes = bytesMax === messageBytesMax.call ? bytesMax - kibi : bytesMax / 2
     this.#sent = this.#sent.then(async () => {
-      for (const part of data) {
-        for (let start = 0; start < part.length && this.#maySend; start += chunkBytes) {
-          const chunk = part.subarray(start, start + chunkBytes)
-          this.bytes.chunks += chunk.length
-          // The generated encoder would copy the chunk twice.
-          const writer = new ByteWriter(1 + varintRoom + chunk.length)
-          await this.#write(writer.varint(chunkTag).lengthPrefixed(chunk).finish())
-        }
+      for (const pieces of chunksOf(data, chunkBytes)) {
+        if (!this.#maySend) return
+        const length = totalLength(pieces)
+        this.bytes.chunks += length
+        // The generated encoder would copy the chunk twice.
+        const writer = new ByteWriter(1 + varintRoom + length).varint(chunkTag).varint(length)
+        for (const piece of pieces) writer.bytes(piece)
+        await this.#write(writer.finish())
       }
     })
     return this.#sent
@@ -139,6 +139,24 @@ export class MessageStream<In extends DescMessage, Out extends DescMessage> {
     this.counts.responseBytes += message.length
     return message
   }
+}
+
+/** Cuts the parts into the pieces of full chunks. So a key shares the chunk of its value, and the receiver need not join them. */
+function* chunksOf(parts: readonly Uint8Array[], chunkBytes: number): Generator<Uint8Array[]> {
+  const pieces: Uint8Array[] = []
+  let room = chunkBytes
+  for (const part of parts) {
+    for (let start = 0; start < part.length;) {
+      const piece = part.subarray(start, start + room)
+      pieces.push(piece)
+      start += piece.length
+      room -= piece.length
+      if (room > 0) continue
+      yield pieces.splice(0)
+      room = chunkBytes
+    }
+  }
+  if (pieces.length > 0) yield pieces
 }
 
 export function encodeMessage<Schema extends DescMessage>(

@@ -96,7 +96,13 @@ describe('a request and its response', () => {
     network.onReceive = (_from, _to, { length }) => {
       largest = Math.max(largest, length)
     }
-    for (const size of [64 * 1024 - 200, 64 * 1024, 256 * 1024 - 100, 256 * 1024 + 1, 20 * mebi]) {
+    for (const size of [
+      224 * 1024 - 200,
+      224 * 1024,
+      256 * 1024 - 100,
+      256 * 1024 + 1,
+      20 * mebi
+    ]) {
       const object = randomBytes(size)
       hooks.onCall = ({ request, respond }) => {
         if (request.kind !== 'replicate') return respond(readReply(object))
@@ -163,6 +169,20 @@ describe('the requests of one tick', () => {
     assert.equal((await settle(Promise.race(outcomes))).kind, 'acknowledged')
     const kinds = (await settle(Promise.all(outcomes))).map(({ kind }) => kind)
     assert.deepEqual(kinds, ['noResponse', 'noResponse', 'acknowledged'])
+  })
+
+  test('fill their messages, and count text by its bytes', async () => {
+    const messagesFor = async (count: number, request: Request) => {
+      const { ask, time, traffic, calls } = await linkedPair()
+      for (let i = 0; i < count; i++) void ask(request)
+      await time.advance(1000)
+      assert.equal(calls.length, count)
+      return traffic.sent.messages
+    }
+    assert.equal(await messagesFor(12, replicate(randomBytes(16_384))), 1)
+    assert.equal(await messagesFor(4, replicate(randomBytes(100_000))), 2)
+    assert.equal(await messagesFor(1, replicate(randomBytes(250_000))), 3)
+    assert.equal(await messagesFor(100, { ...replicate(name), sender: '€'.repeat(1000) }), 2)
   })
 
   test('shrink on the way to another region, unless they are random', async () => {

@@ -16,7 +16,7 @@ export const file_anneal_peer_v1_common: GenFile = /*@__PURE__*/
  * Frequent requests travel in batches on one long-lived stream for each method, because a call for each would cost too much. A
  * batch has the requests of one event-loop tick, or any responses that are ready. It has at most 256 entries and 256 KiB.
  *
- * An entry of more than 64 KiB travels alone, and its `bytes` fields are left empty. Their contents follow in messages that have
+ * An entry of more than 224 KiB travels alone, and its `bytes` fields are left empty. Their contents follow in messages that have
  * only a `chunk`.
  *
  * @generated from message anneal.peer.v1.BatchHeader
