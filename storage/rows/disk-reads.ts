@@ -1,6 +1,7 @@
 import { mebi } from '../../core/limits.ts'
 import { batches } from '../../core/lists.ts'
 import type { Database } from './database.ts'
+import { isValueRowKey } from './keys.ts'
 import { keysPerCallMax, type ReadRound, type ReadRounds } from './read-rounds.ts'
 
 /** The bytes of a row, null if it is missing, or the database's error. */
@@ -17,7 +18,8 @@ interface PointRead {
 
 interface QueuedRead {
   readonly read: PointRead
-  readonly round: ReadRound
+  /** Null for a large value. */
+  readonly round: ReadRound | null
 }
 
 /** A call takes no further row once it expects this many bytes. */
@@ -45,7 +47,11 @@ export class DiskReads {
   readonly #database: Database
   readonly #rounds: ReadRounds
   readonly #inFlightMax: number
-  readonly #points: QueuedRead[] = []
+  readonly #rows: QueuedRead[] = []
+  /** Large values take longer, so they share neither a round nor a call with rows. A get whose row is late has a peer send the value too. */
+  readonly #values: QueuedRead[] = []
+  /** The two queues take turns. */
+  #lastQueue = this.#values
   /** Each function starts a scan that waits for a thread. */
   readonly #scans: (() => void)[] = []
   #inFlight = 0
@@ -66,7 +72,10 @@ export class DiskReads {
 
   /** Reads one row. Calls `done` once, and never synchronously. */
   get(read: PointRead): void {
-    this.#points.push({ read, round: this.#rounds.join(read.isBackground, this.#startPoints) })
+    if (!isValueRowKey(read.key))
+      this.#rows.push({ read, round: this.#rounds.join(read.isBackground, this.#startPoints) })
+    else if (this.#values.push({ read, round: null }) === 1)
+      this.#rounds.atEndOfTick(this.#startPoints)
   }
 
   /** Reads many rows for background work. The calls count as scans, so the point reads of clients do not queue behind them. */
@@ -108,14 +117,16 @@ export class DiskReads {
 
   /** Spreads the waiting reads over the threads if they are many or slow, because a disk answers parallel reads faster. */
   readonly #startPoints = () => {
-    const share = Math.ceil(this.#points.length / this.#inFlightMax)
+    const share = Math.ceil((this.#rows.length + this.#values.length) / this.#inFlightMax)
     const keysMax = Math.min(keysPerCallMax, Math.max(this.#rounds.keysPerCall, share))
-    while (this.#points.length > 0 && this.#inFlight < this.#inFlightMax) {
+    while (this.#rows.length + this.#values.length > 0 && this.#inFlight < this.#inFlightMax) {
+      const queue = this.#lastQueue === this.#rows ? this.#values : this.#rows
+      this.#lastQueue = queue
       let count = 0
       for (let bytes = 0; count < keysMax && bytes < bytesPerCallMax; count++) {
-        bytes += this.#points[count]?.read.bytes || this.#rowBytes
+        bytes += queue[count]?.read.bytes || this.#rowBytes
       }
-      void this.#call(this.#points.splice(0, count))
+      if (queue.length > 0) void this.#call(queue.splice(0, count))
     }
   }
 
@@ -128,7 +139,7 @@ export class DiskReads {
     this.#startScans()
     this.#startPoints()
     for (const [i, { read, round }] of reads.entries()) {
-      this.#rounds.noteAnswer(round)
+      if (round !== null) this.#rounds.noteAnswer(round)
       const result = results[i] ?? null
       if (read.bytes === 0 && result instanceof Buffer) this.#noteRow(result)
       read.done(result)

@@ -56,6 +56,11 @@ export class ReadRounds {
     return round
   }
 
+  /** Starts reads that belong to no round. */
+  atEndOfTick(start: () => void): void {
+    this.#timers.atEndOfTick(start)
+  }
+
   /** Records that one read of the round has its result. */
   noteAnswer(round: ReadRound): void {
     if (--round.openReads === 0) this.#end(round)

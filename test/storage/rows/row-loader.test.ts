@@ -129,6 +129,24 @@ describe('an operation that waits for the disk', () => {
     assert.deepEqual(await reading, [large('x')])
   })
 
+  test('gets its row without waiting for the large value of another key', async () => {
+    const value = 'x'.repeat(20_000)
+    const { store, read, calls, idle, answerAll } = await openCold({ a: [value], b: ['2'] })
+    void store.withRows(a, rowOnly, () => {})
+    await answerAll()
+    const [slow, fast] = [read(a), read(b)]
+    await idle()
+    const [call] = calls.splice(
+      calls.findIndex(({ keys }) => keys.some((key) => key.equals(b.row))),
+      1
+    )
+    assert.deepEqual(call?.keys, [b.row])
+    call?.answer()
+    assert.deepEqual(await fast, ['2'])
+    await answerAll()
+    assert.deepEqual(await slow, [value])
+  })
+
   test('shares its fetch and its buffers with concurrent reads', async () => {
     const { store, answerAll } = await openCold({ a: [large('x')] })
     const valueOfA = () => store.withValues(a, store.read(a)?.versions ?? [])[0]?.value
