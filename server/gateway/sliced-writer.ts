@@ -7,6 +7,11 @@ interface QueuedPart {
   readonly onWritten: (() => void) | undefined
 }
 
+/** The size of the next slice for a client. The writers of one connection share it. */
+export class SlicePace {
+  bytes: number = progressBytes
+}
+
 const sliceBytesMax = 256 * 1024
 /** A slice that is written within this time has not waited for the client. */
 const promptMs = 5
@@ -21,16 +26,17 @@ const promptMs = 5
 export class SlicedWriter {
   readonly #stream: Writable
   readonly #onProgress: (bytes: number) => void
+  readonly #pace: SlicePace
   readonly #queue: QueuedPart[] = []
   readonly #onFlushed: (() => void)[] = []
   #pendingBytes = 0
   #isWriting = false
-  #sliceBytes = progressBytes
 
   /** `onProgress` is called each time the kernel has taken a slice. */
-  constructor(stream: Writable, onProgress: (bytes: number) => void) {
+  constructor(stream: Writable, onProgress: (bytes: number) => void, pace = new SlicePace()) {
     this.#stream = stream
     this.#onProgress = onProgress
+    this.#pace = pace
   }
 
   /** The bytes that have not been reported to `onProgress` yet. */
@@ -62,7 +68,7 @@ export class SlicedWriter {
   #writeSlice(): void {
     // The queued parts that end within the slice are finished.
     const pieces: Uint8Array[] = []
-    let room = this.#sliceBytes
+    let room = this.#pace.bytes
     let finishedCount = 0
     for (const part of this.#queue) {
       const { rest } = part
@@ -81,7 +87,7 @@ export class SlicedWriter {
     this.#stream.write(slice, (error) => {
       if (error) return
       const isPrompt = performance.now() - startedMs < promptMs
-      this.#sliceBytes = isPrompt ? Math.min(4 * this.#sliceBytes, sliceBytesMax) : progressBytes
+      this.#pace.bytes = isPrompt ? Math.min(4 * this.#pace.bytes, sliceBytesMax) : progressBytes
       this.#pendingBytes -= slice.length
       this.#onProgress(slice.length)
       for (const { onWritten } of finished) onWritten?.()

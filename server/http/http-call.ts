@@ -203,8 +203,8 @@ export class HttpCall implements Caller, WatchClient {
       response.end()
       return
     }
-    const writer = new SlicedWriter(response, (bytes) => this.#responseHold?.noteProgress(bytes))
-    writer.write(parts, () => response.end())
+    const onProgress = (bytes: number) => this.#responseHold?.noteProgress(bytes)
+    new SlicedWriter(response, onProgress, this.#connection.pace).write(parts, () => response.end())
   }
 
   /** Ends the work on the request when its response begins. From then on, the node waits for the client. */

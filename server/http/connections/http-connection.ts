@@ -5,6 +5,7 @@ import { assert } from '../../../core/assert.ts'
 import { ownBytes } from '../../../core/bytes.ts'
 import type { ConnectionSlot } from '../../gateway/connection-slot.ts'
 import { type Credential, credentialOf } from '../../gateway/credential.ts'
+import type { SlicePace } from '../../gateway/sliced-writer.ts'
 import type { RequestArrival } from './request-arrival.ts'
 
 /** The state of a client's connection that outlasts one request. */
@@ -16,6 +17,7 @@ export interface HttpConnection {
   /** Whether the port of the connection has closed. The next response then ends the connection. */
   readonly isDraining: () => boolean
   readonly arrival: RequestArrival
+  readonly pace: SlicePace
   /** The response to the request in progress. Null between requests. */
   response: ServerResponse | null
   /** The latest `Host` header that has passed its check, or null. A client sends the same one with each request. */

@@ -4,6 +4,7 @@ import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promi
 import { abandonedStatus } from '../../gateway/admission-ticket.ts'
 import { ConnectionSlot } from '../../gateway/connection-slot.ts'
 import type { Gateway } from '../../gateway/gateway.ts'
+import { SlicePace } from '../../gateway/sliced-writer.ts'
 import { ClientPort, lastRequestsMs } from '../../process/client-port.ts'
 import type { Party } from '../../process/party-usage.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
@@ -121,6 +122,7 @@ export class HttpListener {
         isShared: sharedPort !== null,
         isDraining,
         arrival,
+        pace: new SlicePace(),
         response: null,
         checkedHost: null,
         authorization: null

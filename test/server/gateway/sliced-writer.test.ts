@@ -3,11 +3,11 @@ import { randomBytes } from 'node:crypto'
 import { Writable } from 'node:stream'
 import { type TestContext, test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
-import { SlicedWriter } from '../../../server/gateway/sliced-writer.ts'
+import { SlicedWriter, SlicePace } from '../../../server/gateway/sliced-writer.ts'
 import { progressBytes } from '../../../server/process/fair-share.ts'
 
 /** A writer to a client that takes one write each time `read` is called. */
-function slowClient(t: TestContext) {
+function slowClient(t: TestContext, pace?: SlicePace) {
   let nowMs = 0
   t.mock.method(performance, 'now', () => nowMs)
   const received: Buffer[] = []
@@ -26,7 +26,12 @@ function slowClient(t: TestContext) {
     take()
     await setImmediate()
   }
-  return { writer: new SlicedWriter(stream, (bytes) => events.push(bytes)), received, events, read }
+  return {
+    writer: new SlicedWriter(stream, (bytes) => events.push(bytes), pace),
+    received,
+    events,
+    read
+  }
 }
 
 test('a client shows progress within a large write, and gets all parts in order', async (t) => {
@@ -53,4 +58,17 @@ test('the slices grow while the client keeps up, and are small again after a wai
     events,
     [1, 4, 16, 16, 1].map((count) => count * progressBytes)
   )
+})
+
+test('the next response of a connection begins with the slices that its client has earned', async (t) => {
+  const pace = new SlicePace()
+  const slicesOfResponse = async (afterMs: number) => {
+    const { writer, events, read } = slowClient(t, pace)
+    writer.write([Buffer.alloc(6 * progressBytes)])
+    while (writer.isWaiting) await read(afterMs)
+    return events.length
+  }
+  const counts: number[] = []
+  for (const afterMs of [0, 0, 100, 100]) counts.push(await slicesOfResponse(afterMs))
+  assert.deepEqual(counts, [3, 1, 1, 6])
 })
