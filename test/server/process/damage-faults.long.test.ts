@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
-import { cp, open, readdir, rm, stat } from 'node:fs/promises'
+import { randomBytes } from 'node:crypto'
+import { cp, open, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, beforeEach, test } from 'node:test'
 import { Level } from 'level'
@@ -10,6 +11,7 @@ import { freePorts } from '../../processes/harness/free-ports.ts'
 import { runAnneal } from '../../processes/harness/run-anneal.ts'
 import { ServerProcess } from '../../processes/harness/server-process.ts'
 import { SeededRandom } from '../../simulator/world/seeded-random.ts'
+import { valueFilesOf } from '../../storage/values/overwrites.ts'
 import { sendJson } from '../../support/http-request.ts'
 import { call, describe, get, put } from '../../support/kv-client.ts'
 import { treesOf } from '../../support/repair-calls.ts'
@@ -37,10 +39,10 @@ beforeEach(async () => {
 
 const values: Record<string, Buffer> = {
   'a value within its row': Buffer.from('a value that is not to be changed'),
-  'a value in a row of its own': Buffer.alloc(20_000, 'large ')
+  'a value in a file': randomBytes(20_000)
 }
 
-/** Changes one byte of a stored value. Returns the number of rows that held it. */
+/** Changes one byte of a stored value. Returns the number of rows and value files that held it. */
 async function flipIn(value: Buffer): Promise<number> {
   const level = new Level<Buffer, Buffer>(join(victim.settings.data, 'db'), {
     keyEncoding: 'buffer',
@@ -58,6 +60,14 @@ async function flipIn(value: Buffer): Promise<number> {
     }
   } finally {
     await level.close()
+  }
+  for (const path of valueFilesOf(victim)) {
+    const bytes = await readFile(path)
+    const at = bytes.indexOf(value)
+    if (at < 0) continue
+    bytes[at + 5] = (bytes[at + 5] ?? 0) ^ 1
+    await writeFile(path, bytes)
+    flipped++
   }
   return flipped
 }
