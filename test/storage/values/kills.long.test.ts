@@ -28,6 +28,8 @@ test(`every acknowledged value survives ${kills} kills, a third of them of all n
       const assertKept = load.expectation()
       await cluster.startAll()
       if (kill % 15 === 0) await assertKept(victim)
+      // The runner takes half an hour of silence for a hang.
+      if (kill % 50 === 0) console.log(`${kill} kills`)
       const isLoss = ({ msg }) => /damaged/.test(msg) && !/perhaps/.test(msg)
       for (const node of cluster.nodes) assert.deepEqual(node.log.filter(isLoss), [])
     }
