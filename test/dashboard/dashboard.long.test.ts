@@ -136,9 +136,19 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await put('scores', '[["<b>ada",1.5]]', type)
     await open('scores')
     await untilText(watched.page, '.value table', /Member\s*Score\s*<b>ada\s*1\.5/i)
-    await put('malformed', '"text"', type)
+    // A put refuses such a value, but an earlier release may have stored one.
+    assert.equal((await put('malformed', '"text"', type)).status, 400)
+    await put('malformed', '"text"', 'text/replaced')
+    const url = `${cluster.node(1).url}/kv/batch*`
+    await watched.page.route(url, async (route) => {
+      const response = await route.fetch()
+      const body = (await response.text()).replaceAll('text/replaced', type)
+      await route.fulfill({ response, body })
+    })
     await open('malformed')
+    await untilText(watched.page, '#key', /sorted-set/)
     await untilText(watched.page, '.value pre', /^"text"/)
+    await watched.page.unroute(url)
   })
 
   test('ignores the late response for an earlier key', async () => {
