@@ -1,5 +1,5 @@
+import { totalLength } from '../../core/bytes.ts'
 import { kibi } from '../../core/limits.ts'
-import { sumOf } from '../../core/lists.ts'
 import type { Place } from '../rows/database.ts'
 import type { FileTable, ValueFile } from './file-table.ts'
 import type { Files, NewFile } from './files.ts'
@@ -31,7 +31,7 @@ export class Appender {
 
   /** Adds a record. Its parts must not change before `written` has resolved. */
   append(parts: readonly Buffer[]): Place {
-    const length = sumOf(parts, (part) => part.length)
+    const length = totalLength(parts)
     if (this.open !== null && this.open.size + length > this.#files.fileBytes) this.seal()
     this.open ??= this.#create()
     this.#gathered.push(...parts)

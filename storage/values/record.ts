@@ -9,7 +9,7 @@
  */
 
 import { crc32 } from 'node:zlib'
-import { sumOf } from '../../core/lists.ts'
+import { totalLength } from '../../core/bytes.ts'
 import type { Place } from '../rows/database.ts'
 import { isValueRowKey } from '../rows/keys.ts'
 
@@ -45,7 +45,7 @@ export function isSamePlace(a: Place | null, b: Place): boolean {
 /** Returns the parts of a record. Those of the body are not copied. */
 export function encodeRecord(key: Buffer, body: readonly Buffer[], expandedSize = 0): Buffer[] {
   const head = Buffer.allocUnsafe(keyOffset + key.length)
-  head.writeUInt32BE(head.length + sumOf(body, ({ length }) => length), 4)
+  head.writeUInt32BE(head.length + totalLength(body), 4)
   head.writeUInt32BE(expandedSize, 8)
   head.writeUInt16BE(key.length, 12)
   head.set(key, keyOffset)

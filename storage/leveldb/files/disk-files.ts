@@ -3,10 +3,9 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { constants, zstdCompress, zstdDecompress, zstdDecompressSync } from 'node:zlib'
 import { LRUCache } from 'lru-cache'
-import { noBytes } from '../../../core/bytes.ts'
+import { noBytes, totalLength } from '../../../core/bytes.ts'
 import { codeOf } from '../../../core/errors.ts'
 import { kibi, mebi } from '../../../core/limits.ts'
-import { sumOf } from '../../../core/lists.ts'
 import { type Files, type NewFile, valueFileName } from '../../values/files.ts'
 import { type LevelOptions, valueFilesMin } from '../level-options.ts'
 import { syncDirectory } from './sync-directory.ts'
@@ -76,7 +75,7 @@ export class DiskFiles implements Files {
       async append(parts) {
         const { bytesWritten } = await handle.writev(parts)
         // Node.js hides the error that has ended a write early.
-        if (bytesWritten < sumOf(parts, ({ length }) => length))
+        if (bytesWritten < totalLength(parts))
           throw new Error(`ENOSPC: only a part was written to ${path}`)
       },
       sync() {
