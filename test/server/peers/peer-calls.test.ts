@@ -97,6 +97,8 @@ describe('a request and its response', () => {
       largest = Math.max(largest, length)
     }
     for (const size of [
+      64 * 1024 - 200,
+      64 * 1024,
       224 * 1024 - 200,
       224 * 1024,
       256 * 1024 - 100,
