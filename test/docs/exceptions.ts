@@ -26,7 +26,7 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/benchmark.md', command: 'npm start', why: started },
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench', why: long },
   { page: 'docs/how-to/back-up.md', command: 'export AWS_', why: 'needs an S3 store' },
-  { page: 'docs/how-to/back-up.md', command: 'anneal node set', why: 'needs a copy of a node' },
+  { page: 'docs/how-to/recover.md', command: 'anneal node set', why: 'needs a copy of a node' },
   { page: 'docs/how-to/export-and-import.md', command: 'python3', why: 'needs Riak KV' },
   {
     page: 'docs/how-to/export-and-import.md',

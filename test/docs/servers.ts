@@ -15,6 +15,7 @@ const secure = 'docs/how-to/secure-a-cluster.md'
 const grow = 'docs/how-to/grow-shrink-replace.md'
 const backUp = 'docs/how-to/back-up.md'
 const operate = 'docs/how-to/operate.md'
+const recover = 'docs/how-to/recover.md'
 const regions = 'docs/how-to/run-in-several-regions.md'
 export const guides = [
   installation,
@@ -22,6 +23,7 @@ export const guides = [
   grow,
   backUp,
   operate,
+  recover,
   regions,
   'docs/how-to/export-and-import.md'
 ]
@@ -78,18 +80,19 @@ export const scenes: readonly Scene[] = [
   },
   { page: backUp, command: 'allow_backups n1 && install', before: lose('$(nodes)') },
   { page: backUp, command: 'cat tokens.txt', ...serves },
-  {
-    page: backUp,
-    command: '(for id in $(nodes); do on $id "tar -tf',
-    before: `${lose('$(nodes)')}\nallow_backups n1\ninstall_node $(nodes)\n${waitsForInit}`
-  },
-  { page: backUp, command: 'start $(nodes)', ...serves },
-  { page: backUp, command: 'stop $(nodes) &&\n', ...serves },
   { page: operate, command: 'wipe n2 && start', after: `wait_for n2\n${readsCart('n2')}` },
   { page: operate, command: 'install_node n2', before: lose('n2') },
   { page: operate, command: 'wait_for n2', ...serves },
-  { page: operate, command: 'anneal_on n2', ...serves },
-  { page: operate, command: 'stop n2 && anneal_on', after: 'wait_for n2' },
+  { page: recover, command: 'wipe n2', before: 'wait_for $(nodes)' },
+  { page: recover, command: 'anneal_on n2', ...serves },
+  { page: recover, command: 'stop n2 && anneal_on', after: 'wait_for n2' },
+  {
+    page: recover,
+    command: '(for id in $(nodes); do on $id "tar -tf',
+    before: `${lose('$(nodes)')}\nallow_backups n1\ninstall_node $(nodes)\n${waitsForInit}`
+  },
+  { page: recover, command: 'start $(nodes)', ...serves },
+  { page: recover, command: 'stop $(nodes) &&\n', ...serves },
   { page: regions, command: 'anneal node leave', after: readsCart('us1') }
 ]
 

@@ -59,7 +59,7 @@ function cloneAdvice(
   if (!isSafe || twin === undefined || twins.includes(undefined)) return []
   const url = `${twin.facts.hasHttps ? 'https' : 'http'}://${twin.http}`
   const text = `the fill of ${host} will take another ${roughDuration(seconds)}, and a clone of its twin is faster`
-  const advice = `this note appears only while the other copies are intact, so check it just before you begin. Stop ${host}, empty its data directory, run \`anneal clone --from ${url}\` with its settings on its machine, and start it again. It is down meanwhile, and loses any writes with w=1 that only it has. See docs/how-to/operate.md#clone-a-large-node`
+  const advice = `this note appears only while the other copies are intact, so check it just before you begin. Stop ${host}, empty its data directory, run \`anneal clone --from ${url}\` with its settings on its machine, and start it again. It is down meanwhile, and loses any writes with w=1 that only it has. See docs/how-to/recover.md#clone-a-large-node`
   return [finding('info', 'repair', text, advice)]
 }
 

@@ -112,7 +112,7 @@ function ownProblems(node: AnsweredMember, id: string, liveness: Liveness): Find
   }
   for (const text of facts.strangers) {
     const advice =
-      'no data was mixed. Remove the addresses of the other cluster from `seeds` and from the DNS; see docs/how-to/operate.md'
+      'no data was mixed. Remove the addresses of the other cluster from `seeds` and from the DNS; see docs/how-to/recover.md#two-clusters-that-meet'
     found.push(finding('warning', 'identity', text, advice))
   }
   if (figures.transactionsAcrossKeys) {

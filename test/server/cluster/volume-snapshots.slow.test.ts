@@ -48,7 +48,7 @@ async function takeSnapshots(cluster: OperatedCluster, writers: readonly Writer[
   return images
 }
 
-// The steps are those of "Take snapshots of the volumes" in docs/how-to/operate.md.
+// The steps are those of docs/how-to/recover.md#restore-from-snapshots.
 test('a cluster is restored from snapshots that were taken at different moments under writes', async () => {
   const settings = ['tombstones.graceMs=86400000', 'repair.intervalMs=2000']
   const cluster = await OperatedCluster.start({
