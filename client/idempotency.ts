@@ -1,4 +1,4 @@
-/** The idempotency keys that make a write in a consistent bucket safe to repeat (decision 0038). */
+/** The idempotency keys that make a write in a consistent bucket safe to repeat (docs/internals/requests.md#repeats-by-a-client). */
 import type { Call } from './call.ts'
 import type { AnnealClientError } from './client-error.ts'
 

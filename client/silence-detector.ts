@@ -1,4 +1,4 @@
-/** Tells a frozen node from a busy one, so that a call leaves the first and waits for the second (decision 0038). */
+/** Tells a frozen node from a busy one, so that a call leaves the first and waits for the second (docs/internals/requests.md#repeats-by-a-client). */
 import { AnnealClientError } from './client-error.ts'
 
 /** The least time that a node may be quiet before it is probed, and the least time that it has for the probe. */

@@ -1,4 +1,4 @@
-/** Updates a key by reading, merging and writing, with retries. Decision 0038 explains the rules. */
+/** Updates a key by reading, merging and writing, with retries. docs/internals/requests.md#repeats-by-a-client explains the rules. */
 
 import { AnnealClientError, hasCode } from './client-error.ts'
 import type { DataClient } from './data-client.ts'

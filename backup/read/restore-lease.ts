@@ -42,7 +42,7 @@ export function isLeaseClaimed(table: Pick<LeaseTable, 'known'>, nowMs: number):
 }
 
 /**
- * Lets one restore at a time write, and only while it reaches a majority. See docs/decisions/0115-restore-lease.md. Without it:
+ * Lets one restore at a time write, and only while it reaches a majority. See docs/internals/restore-lease.md. Without it:
  *
  * 1. The node of a restore is cut off, and the operator finishes the restore through another node.
  * 2. The applications start and write.

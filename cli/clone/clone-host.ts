@@ -1,4 +1,4 @@
-/** The action of `anneal clone`. See docs/decisions/0112-clone.md. */
+/** The action of `anneal clone`. See docs/internals/storage.md#clones. */
 
 import { existsSync } from 'node:fs'
 import { ByteRateLimit } from '../../backup/byte-rate-limit.ts'

@@ -36,7 +36,7 @@ interface Reached extends NodeIdentity {
 }
 
 /**
- * Finds the nodes that a command talks to (decision 0038). It prefers the addresses that the user has given. It uses an
+ * Finds the nodes that a command talks to (docs/internals/requests.md#repeats-by-a-client). It prefers the addresses that the user has given. It uses an
  * address that the cluster has advertised only after it has checked the identity of the node that answers there.
  */
 export class ClusterConnection {

@@ -1,6 +1,6 @@
 /**
  * Copysets, after Cidon et al., 2013. The members of a region form small groups, and all replicas of a partition lie in one
- * group. See docs/decisions/0098-copysets.md.
+ * group. See docs/internals/groups.md.
  */
 
 import { distinct, sumOf } from '../../core/lists.ts'

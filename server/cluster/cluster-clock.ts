@@ -48,7 +48,7 @@ const resolutionMs = 2
 
 /**
  * The cluster's time: the median of the hosts' wall clocks. It runs on the monotonic clock, and moves only when the
- * clocks of two or more hosts contradict it. See docs/decisions/0092-cluster-time.md.
+ * clocks of two or more hosts contradict it. See docs/internals/health.md#the-clusters-time.
  */
 export class ClusterClock implements Clock {
   readonly #options: ClusterClockOptions

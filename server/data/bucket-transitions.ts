@@ -41,7 +41,7 @@ const nonceBytes = 8
 /**
  * Decides how the generation of a bucket ends, by single-decree Paxos on the bucket's record. A promise is also a fence,
  * so no majority confirms a write between a proposal and the decision, however late that comes. Any node finishes a
- * transition that its proposer has left. See docs/decisions/0093-decided-generations.md.
+ * transition that its proposer has left. See docs/internals/generations.md#transitions.
  */
 export class BucketTransitions {
   readonly #context: TransitionContext

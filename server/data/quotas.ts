@@ -35,7 +35,7 @@ const msPerMember = 20
 const msPerMemberAndBucket = 1
 
 /**
- * Keeps the last known size of each bucket that has a quota (decision 0103). It measures in the background, so no write
+ * Keeps the last known size of each bucket that has a quota (docs/internals/requests.md#quotas-and-rates). It measures in the background, so no write
  * waits for it. A cluster without quotas pays nothing.
  */
 export class Quotas {

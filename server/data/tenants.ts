@@ -13,7 +13,7 @@ import type { Quotas } from './quotas.ts'
 const rememberedMax = 10_000
 
 /**
- * Keeps tenants within their quotas (decision 0103). A tenant is an access token that is limited to some buckets. It
+ * Keeps tenants within their quotas (docs/internals/requests.md#quotas-and-rates). A tenant is an access token that is limited to some buckets. It
  * changes no quota, and once one of its buckets has a quota, its patterns admit no new bucket.
  */
 export class Tenants {

@@ -21,7 +21,7 @@ const requestsMin = 128
 
 /**
  * Judges whether a node is overloaded, and how many requests it may then run. Patient clients may let its queue grow. Once clients
- * give up on a busy node, it is overloaded. See docs/decisions/0113-overload.md. All times are monotonic.
+ * give up on a busy node, it is overloaded. See docs/internals/requests.md#overload. All times are monotonic.
  */
 export class Overload {
   readonly #clock: Clock

@@ -20,7 +20,7 @@ export function costOfKeys(keys: number): number {
 }
 
 /**
- * Holds each access token to its `requestsPerSecond` on this node (decision 0103). A token saves up at most one second of
+ * Holds each access token to its `requestsPerSecond` on this node (docs/internals/requests.md#quotas-and-rates). A token saves up at most one second of
  * requests. A batch of any size passes while one request is left, and the token then waits until it has paid the debt.
  */
 export class TokenRates {

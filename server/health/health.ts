@@ -103,7 +103,7 @@ const slowLinkAfterMs = 2000
 
 /**
  * The one judgement of whether a node is fit for a request. It covers this node and its peers. It decides who is asked, and for
- * whom a request waits. A quorum that needs a slow node still waits for it. See docs/decisions/0106-health.md.
+ * whom a request waits. A quorum that needs a slow node still waits for it. See docs/internals/health.md#health.
  */
 export class Health {
   readonly #parts: HealthParts

@@ -36,7 +36,7 @@ interface Link {
 
 /**
  * Checks that the database has all its synced batches, and numbers the batches from here on. See
- * docs/decisions/0089-evidence-of-loss.md.
+ * docs/internals/storage.md#evidence-of-loss.
  *
  * Each batch adds a link and deletes the link of its predecessor. A lost batch leaves that link behind, so the oldest link
  * tells up to which batch the database is complete. A power cut loses only batches after the last synced one.

@@ -54,7 +54,7 @@ export function databasePathsIn(data: string): DatabasePaths {
 
 /**
  * Opens a node's database, and replaces a damaged one by an empty one if other nodes have the data. The marks let the next
- * process continue after a crash at any step. See docs/decisions/0010-salvage.md.
+ * process continue after a crash at any step. See docs/internals/storage.md#salvage.
  */
 export class DatabaseDirectory {
   readonly directory: string

@@ -30,7 +30,7 @@ const scrubHurry = 100
 
 /**
  * Opens the database and calls `serve`. If files turn out to be damaged, sets the database aside and calls `serve`
- * again with an empty one. See docs/decisions/0010-salvage.md.
+ * again with an empty one. See docs/internals/storage.md#salvage.
  *
  * Errors: AnnealError if the database cannot be opened, or is damaged and may be the last copy; any error of `serve`.
  */

@@ -45,7 +45,7 @@ const newPartitionLog = (): PartitionLog => new PartitionLog()
 
 /**
  * Notes the keys of the rows that this node changes or removes, so that anti-entropy can look them up instead of reading whole
- * leaves (docs/decisions/0110-key-log.md).
+ * leaves (docs/internals/repair.md#the-key-log).
  *
  * The log is advice, and no proof depends on it. Any page may be missing, old or damaged. A page is written when it is full and
  * at a clean stop, so a crash loses the last one.

@@ -10,7 +10,7 @@ const placeOffset = 4
  * reverted on disk with a valid checksum. An actor must not continue on such a row: its vectors would cover the lost
  * versions and delete them on other replicas.
  *
- * It is a direct-mapped table of 2.5 MiB. Decision 0008 covers the rows that it has evicted.
+ * It is a direct-mapped table of 2.5 MiB. docs/internals/requests.md#reverted-rows covers the rows that it has evicted.
  */
 export class RecentDots {
   readonly #tags: Uint32Array

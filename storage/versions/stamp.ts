@@ -1,6 +1,6 @@
 /**
  * A forwarded write may reach several coordinators, and all of them must store the same version. So one replica first
- * *stamps* the write, which stores nothing, and every attempt carries that stamp (docs/decisions/0094-stamped-writes.md).
+ * *stamps* the write, which stores nothing, and every attempt carries that stamp (docs/internals/requests.md#stamped-writes).
  */
 
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'

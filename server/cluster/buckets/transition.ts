@@ -9,7 +9,7 @@ export interface TransitionBallot {
 
 /**
  * An undecided attempt to end the generation of a bucket. It is the state of an acceptor in single-decree Paxos, and both
- * fields merge by their maximum. See docs/decisions/0093-decided-generations.md.
+ * fields merge by their maximum. See docs/internals/generations.md#transitions.
  */
 export interface Transition<Outcome> {
   readonly promise: TransitionBallot

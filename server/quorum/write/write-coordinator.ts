@@ -158,7 +158,7 @@ export class WriteCoordinator {
   }
 
   /**
-   * Fixes the version of a forwarded write, and stores nothing (docs/decisions/0094-stamped-writes.md). Resolves with null
+   * Fixes the version of a forwarded write, and stores nothing (docs/internals/requests.md#stamped-writes). Resolves with null
    * for a patch, whose result depends on the row, and on a fallback, which has no row.
    */
   async #stamp(write: KeyWrite): Promise<StampedResult | null> {

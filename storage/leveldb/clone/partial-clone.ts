@@ -1,4 +1,4 @@
-/** The receiver's side of a clone. See docs/decisions/0112-clone.md. */
+/** The receiver's side of a clone. See docs/internals/storage.md#clones. */
 
 import { createWriteStream } from 'node:fs'
 import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises'

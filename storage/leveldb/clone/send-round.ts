@@ -1,4 +1,4 @@
-/** The source's side of a clone. See docs/decisions/0112-clone.md. */
+/** The source's side of a clone. See docs/internals/storage.md#clones. */
 
 import { type FileHandle, open, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'

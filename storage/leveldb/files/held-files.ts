@@ -17,7 +17,7 @@ const waitingMax = { files: 32, share: 1 / 16 }
  * for which the event loop waits too, and freeing the blocks of a compaction's tables can take a second.
  *
  * A deleted file is closed at once, in the thread pool. The kernel frees it also after a crash. If there are more files than
- * `filesMax`, the newest are held, because the upper levels are compacted most often. See docs/decisions/0114-tail-latency.md.
+ * `filesMax`, the newest are held, because the upper levels are compacted most often. See docs/internals/storage.md#slow-flushes.
  */
 export class HeldFiles {
   readonly #directory: string

@@ -1,4 +1,4 @@
-/** The offline rescue of a damaged database, which `anneal salvage` runs. See docs/decisions/0010-salvage.md. */
+/** The offline rescue of a damaged database, which `anneal salvage` runs. See docs/internals/storage.md#salvage. */
 
 import { fork } from 'node:child_process'
 import { once } from 'node:events'

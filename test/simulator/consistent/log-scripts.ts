@@ -21,7 +21,7 @@ async function readWithoutA(s: Stage): Promise<void> {
   await s.attempt('C', 'get')
 }
 
-/** Scripts for docs/decisions/0089-evidence-of-loss.md. */
+/** Scripts for docs/internals/storage.md#evidence-of-loss. */
 export const logScripts = {
   'a replica with a shortened log is not trusted, even after another restart': {
     async play(s) {

@@ -2,7 +2,7 @@ import type { Mutant } from './mutant.ts'
 
 const file = 'storage/leveldb/batch-chain.ts'
 
-/** Mutants of docs/decisions/0089-evidence-of-loss.md. */
+/** Mutants of docs/internals/storage.md#evidence-of-loss. */
 export const logMutants: readonly Mutant[] = [
   {
     name: 'shortened-log-is-trusted',

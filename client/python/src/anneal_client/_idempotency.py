@@ -1,4 +1,7 @@
-"""The idempotency keys that make a write in a consistent bucket safe to repeat (decision 0038)."""
+"""The idempotency keys that make a write in a consistent bucket safe to repeat.
+
+See docs/internals/requests.md#repeats-by-a-client.
+"""
 
 import os
 import time

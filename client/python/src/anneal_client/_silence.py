@@ -1,4 +1,7 @@
-"""Tells a frozen node from a busy one. A call leaves the first, and waits for the second (decision 0038)."""
+"""Tells a frozen node from a busy one. A call leaves the first, and waits for the second.
+
+See docs/internals/requests.md#repeats-by-a-client.
+"""
 
 import math
 import time

@@ -1,4 +1,7 @@
-"""The operations that tie a write to a read. Decision 0038 explains what they may repeat."""
+"""The operations that tie a write to a read.
+
+docs/internals/requests.md#repeats-by-a-client explains what they may repeat.
+"""
 
 import enum
 from collections.abc import Callable, Mapping
