@@ -54,7 +54,8 @@ resources:
     memory: 2Gi
   limits:
     memory: 2Gi
-# A pod that is scaled away must hand over its rows in this time. Beside clients, 50 GiB take up to eight hours, and 500 GB nearly three days.
+# A pod that is scaled away must leave the cluster in this time. The default is enough for 500 GB beside clients.
+# docs/how-to/size-a-cluster.md#how-long-the-large-jobs-take has the times.
 # A pod that restarts waits at most this long for another one that is down. Otherwise it stops in about 20 seconds.
 # Any stopping pod also writes its key filters, so allow at least 300 seconds.
 terminationGracePeriodSeconds: 259200
