@@ -1,7 +1,6 @@
 import { hasCode } from '../client/client-error.ts'
 import type { AnnealClient, QuarantineEntry } from '../client/index.ts'
 import { idsOf } from '../core/lists.ts'
-import { getOrCreate } from '../core/maps.ts'
 import { showSize } from '../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes, failedExit, usageExit } from './common/exit.ts'
@@ -134,7 +133,7 @@ function versionsOf(replies: readonly MemberReply<readonly QuarantineEntry[]>[])
   for (const reply of replies) {
     if (reply.failure !== null) continue
     for (const entry of reply.answer) {
-      const version = getOrCreate(versions, entry.id, () => ({ ...entry, holders: [] }))
+      const version = versions.getOrInsertComputed(entry.id, () => ({ ...entry, holders: [] }))
       version.holders.push({ id: reply.member.id, client: reply.client })
     }
   }

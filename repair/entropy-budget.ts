@@ -1,5 +1,4 @@
 import { sumOf } from '../core/lists.ts'
-import { getOrCreate } from '../core/maps.ts'
 import type { Clock } from '../core/ports.ts'
 import { RecentRate } from '../core/recent-rate.ts'
 import type { HintStore } from '../storage/hints/hint-store.ts'
@@ -53,7 +52,7 @@ export class EntropyBudget {
         sumOf(entries, (entry) => entry[field] ?? 0)
       const rateOf = (field: Parameters<typeof total>[0]) => {
         const create = () => new RecentRate(this.#options.clock)
-        const rate = getOrCreate(this.#rates, `${key} ${field}`, create)
+        const rate = this.#rates.getOrInsertComputed(`${key} ${field}`, create)
         rate.observe(total(field))
         return rate
       }

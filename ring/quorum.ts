@@ -2,7 +2,6 @@
  * The one definition of a majority, after `quorum/` of etcd/raft. A `QuorumGroup` is its majority configuration, and a
  * `Quorum` its joint configuration.
  */
-import { getOrCreate } from '../core/maps.ts'
 import { type Placement, regionIn } from './layout.ts'
 import type { Ring } from './ring.ts'
 
@@ -76,7 +75,7 @@ const votingQuorums = new WeakMap<Ring, Quorum[]>()
 
 /** The replicas that may decide about a consistent key: a majority in every layout in force. */
 export function votingQuorum(ring: Ring, partition: number): Quorum {
-  const byPartition = getOrCreate(votingQuorums, ring, () => [])
+  const byPartition = votingQuorums.getOrInsertComputed(ring, () => [])
   byPartition[partition] ??= ring.inForce.flatMap((layout) =>
     layoutMajority(layout, partition, ring.dead)
   )

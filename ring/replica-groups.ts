@@ -1,4 +1,3 @@
-import { getOrCreate } from '../core/maps.ts'
 import { allPartitions, type Ring } from './ring.ts'
 
 /** Partitions that have the same replicas in every layout. */
@@ -19,7 +18,7 @@ const known = new WeakMap<Ring, ReplicaGroups>()
 
 /** Groups the partitions of a ring, once. A cluster with as many members as replicas has one group. */
 export function replicaGroupsOf(ring: Ring): ReplicaGroups {
-  return getOrCreate(known, ring, () => {
+  return known.getOrInsertComputed(ring, () => {
     const placementOf = (partition: number) =>
       [...ring.inForce.map(({ replicas }) => replicas[partition] ?? []), ring.pending(partition)]
         .map((ids) => ids.toSorted().join(','))

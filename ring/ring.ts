@@ -2,7 +2,6 @@ import { assert } from '../core/assert.ts'
 import { ByteWriter, toHex } from '../core/bytes.ts'
 import { hash64 } from '../core/hash.ts'
 import { distinct, idsOf, mapById, splitBy } from '../core/lists.ts'
-import { getOrCreate } from '../core/maps.ts'
 import { chooseFallbacks, smallRegionMembersMax } from './fallbacks.ts'
 import { hasReached, includesMember, type Layout, layoutsSince, type Placement } from './layout.ts'
 import type { Member } from './member.ts'
@@ -148,7 +147,7 @@ function buildRing({
   const preferenceList = (partition: number): readonly string[] => {
     const first = replicas[partition] ?? []
     if (isLarge) {
-      return getOrCreate(listsByReplicas, first.join(), () => [
+      return listsByReplicas.getOrInsertComputed(first.join(), () => [
         ...first,
         ...regions.flatMap((ids) => chooseFallbacks(ids, first, hostOf, zoneOf))
       ])

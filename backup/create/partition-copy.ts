@@ -3,7 +3,6 @@ import { compareBytes, equalBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { compareByKey } from '../../core/order.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
@@ -294,7 +293,7 @@ function byKey(copies: Iterable<Leaf>, hinted: readonly ObjectKey[]): KeyCopies[
   const groups = new Map<string, KeyCopies>()
   for (const row of [...copies].flatMap(({ rows }) => rows)) {
     const key = keyOf(row.bucket, row.key)
-    getOrCreate(groups, key.id, () => ({ key, objects: [] })).objects.push(row.object)
+    groups.getOrInsertComputed(key.id, () => ({ key, objects: [] })).objects.push(row.object)
   }
   for (const key of hinted) groups.set(key.id, { key, objects: [] })
   return [...groups.values()].sort((a, b) => compareBytes(a.key.row, b.key.row))

@@ -1,7 +1,6 @@
 import { asBuffer, noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError, messageOf, notReady } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { leafOf } from '../../ring/ring-position.ts'
 import { LeafSums, leafBytes } from '../../storage/merkle/leaf-sums.ts'
@@ -141,7 +140,7 @@ export class PartitionView {
       if (response.kind !== 'hintsListed') throw malformed(holder)
       for (const key of response.keys.map(parseObjectKey)) {
         const leaf = leafOf(key.ringPosition, this.#ring.partitions, leavesPerPartition)
-        getOrCreate(this.hinted, leaf, () => []).push(key)
+        this.hinted.getOrInsertComputed(leaf, () => []).push(key)
       }
       this.#job.signal.throwIfAborted()
       from = response.next

@@ -1,7 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition, mebi } from '../../core/limits.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
 import { numberOf } from '../format/archive.ts'
@@ -120,7 +119,7 @@ export class StoredLeaves {
       const pack = this.#isChosen[at] === 1 ? this.#packs[number - 1] : undefined
       if (pack === undefined) return noPack
       // `push` returns the new length, which is the pack's number in the manifest.
-      return getOrCreate(renumbered, number, () => packs.push(pack))
+      return renumbered.getOrInsertComputed(number, () => packs.push(pack))
     })
     return { packs, packOfLeaf, rows: this.rows }
   }

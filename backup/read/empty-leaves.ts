@@ -1,6 +1,5 @@
 import { keyBytes } from '../../core/key-text.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { leafOf, partitionOf } from '../../ring/ring-position.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
@@ -42,7 +41,7 @@ export function findEmptyLeaves(
     const { partitions } = source.ring()
     const position = keyOf(storedBucket(bucket, { number: 0, type }), keyBytes(key)).ringPosition
     const partition = partitionOf(position, partitions)
-    const flags = await getOrCreate(found, partition, () => find(partition))
+    const flags = await found.getOrInsertComputed(partition, () => find(partition))
     return flags[leafOf(position, partitions, leavesPerPartition)] === 1
   }
 }

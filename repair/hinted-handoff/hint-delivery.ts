@@ -1,5 +1,4 @@
 import { sumOf } from '../../core/lists.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { TimerHandle, Timers } from '../../core/ports.ts'
 import { type Deadlines, withTimeLimit } from '../../core/waiting.ts'
 import { type DeliveryTotals, HintPass, type HintPassOptions } from './hint-pass.ts'
@@ -93,7 +92,7 @@ export class HintDelivery {
 
   #queueOf(target: string): TargetQueue {
     const create = () => new TargetQueue(target, this.#options.clock, () => this.#closed)
-    return getOrCreate(this.#queues, target, create)
+    return this.#queues.getOrInsertComputed(target, create)
   }
 
   /** Starts a pass if some hint may be deliverable: the target is back, the ring has changed, a bucket was dropped, or a hint has expired. */

@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../core/maps.ts'
 import type { Clock } from '../../core/ports.ts'
 import { counterpart } from '../../ring/counterpart.ts'
 import type { Ring } from '../../ring/ring.ts'
@@ -94,7 +93,7 @@ export class RoundPlanner {
 
   /** Records that a session has found the partition equal with the peer. */
   foundEqual(peer: string, partition: number): void {
-    const equalAt = getOrCreate(this.#equalAt, peer, () => new Map())
+    const equalAt = this.#equalAt.getOrInsertComputed(peer, () => new Map())
     equalAt.set(partition, this.#options.changesIn(partition))
   }
 

@@ -1,5 +1,4 @@
 import { assert } from '../../core/assert.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { type Dot, type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 import type { CollectionVerdict } from './collection-rule.ts'
 
@@ -65,7 +64,7 @@ export class DueBacklog {
 
   /** Returns the wait that covers an entry. The caller adds to it before it calls another method. */
   waitOf(timeMs: number, partition: number): CollectionWait {
-    return getOrCreate(this.#spanOf(timeMs).waits, partition, () => new CollectionWait())
+    return this.#spanOf(timeMs).waits.getOrInsertComputed(partition, () => new CollectionWait())
   }
 
   count(isCounted: (partition: number) => boolean): number {
@@ -130,7 +129,7 @@ export class DueBacklog {
     assert(kept !== undefined && joined !== undefined, 'a full backlog has two neighbouring spans')
     kept.lastMs = joined.lastMs
     for (const [partition, wait] of joined.waits) {
-      getOrCreate(kept.waits, partition, () => new CollectionWait()).include(wait)
+      kept.waits.getOrInsertComputed(partition, () => new CollectionWait()).include(wait)
     }
   }
 }

@@ -1,5 +1,4 @@
 import { vectorEntriesMax } from '../../core/limits.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import { type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 import type { IncarnationArchives } from './incarnation-archives.ts'
@@ -94,7 +93,7 @@ export class KnownReports {
   vectorAt(table: ReportTable, partition: number): WatermarkVector {
     const { lowered, vectors } = this.#vectorsOf(table)
     const key = lowered.has(partition) ? partition : -1
-    return getOrCreate(vectors, key, () => {
+    return vectors.getOrInsertComputed(key, () => {
       const counters = [...table].map(([id, report]) => [id, reportedAt(report, key)] as const)
       const positive = counters.filter(([, counter]) => counter > 0)
       return makeWatermark(positive, this.archives)

@@ -1,5 +1,4 @@
 import { DecodeError } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { Log, Timers } from '../../core/ports.ts'
 import type {
   ListChange,
@@ -80,11 +79,11 @@ function restore(watermarks: Watermarks, stored: StoredWatermarks, log: Log): vo
   for (const { list, partition, content } of stored.entries) {
     if (list === statedList || vectorLists.some((name) => name === list)) {
       const vector = vectorOf(content)
-      if (vector !== null) getOrCreate(vectors, list, () => new Map()).set(partition, vector)
+      if (vector !== null) vectors.getOrInsertComputed(list, () => new Map()).set(partition, vector)
     } else {
       const table = tableOf(content)
       if (table === null || table.size === 0) continue
-      getOrCreate(tables, list, () => new Map()).set(partition, table)
+      tables.getOrInsertComputed(list, () => new Map()).set(partition, table)
       reports.add(table)
     }
   }

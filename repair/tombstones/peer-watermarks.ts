@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../core/maps.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { PartitionVectors } from './partition-vectors.ts'
 import {
@@ -67,7 +66,7 @@ export class PeerWatermarks {
     this.#ahead.set(partition, joinWatermarks(this.#ahead.get(partition) ?? noWatermark, heard))
     if (this.#showsBehind(partition, heard)) this.#notAhead.delete(partition)
     else if (wasBehind && peer !== undefined)
-      getOrCreate(this.#notAhead, partition, () => new Set()).add(peer)
+      this.#notAhead.getOrInsertComputed(partition, () => new Set()).add(peer)
     this.recheck(partition)
     if (!wasBehindForVotes && this.isBehindForVotes(partition)) this.onBehindForVotes(partition)
     if (wasBehind || !this.isBehind(partition)) return

@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../core/maps.ts'
 import type { Deadline } from '../../core/waiting.ts'
 import { type Dot, type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 
@@ -32,7 +31,7 @@ export class RemoteHints {
    * chosen the stamp has a `timer` that ends it, unless it begins a second time to be stored here.
    */
   beginWrite({ actor, counter }: Dot, timer?: Deadline): void {
-    const counters = getOrCreate(this.#inFlight, incarnationOf(actor), () => new Map())
+    const counters = this.#inFlight.getOrInsertComputed(incarnationOf(actor), () => new Map())
     const earlier = counters.get(counter)
     if (earlier !== true) earlier?.cancel()
     counters.set(counter, timer ?? true)
@@ -99,7 +98,7 @@ export class RemoteHints {
   }
 
   #holder(member: string): Holder {
-    return getOrCreate(this.#holders, member, () => new Holder())
+    return this.#holders.getOrInsertComputed(member, () => new Holder())
   }
 }
 
@@ -115,6 +114,6 @@ export function meetHintedDots(...sources: HintedDots[]): MutableDots {
 }
 
 function lower(dots: MutableDots, partition: number, id: Incarnation, counter: number): void {
-  const counters = getOrCreate(dots, partition, () => new Map())
+  const counters = dots.getOrInsertComputed(partition, () => new Map())
   counters.set(id, Math.min(counter, counters.get(id) ?? counter))
 }

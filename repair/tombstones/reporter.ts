@@ -1,7 +1,6 @@
 import { latin1Of } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { hash64 } from '../../core/hash.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { DotGenerator } from '../../storage/versions/dot-generator.ts'
@@ -180,7 +179,9 @@ export class Reporter {
 
   /** The id of an entry that shows that the member reports, even if it never writes. */
   #placeholderOf(member: string): Incarnation {
-    return getOrCreate(this.#placeholders, member, () => latin1Of(hash64(Buffer.from(member))))
+    return this.#placeholders.getOrInsertComputed(member, () =>
+      latin1Of(hash64(Buffer.from(member)))
+    )
   }
 }
 

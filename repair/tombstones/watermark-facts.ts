@@ -5,7 +5,6 @@ import { mark } from '../../core/coverage-marks.ts'
 import { checkInput, notReady } from '../../core/errors.ts'
 import { batchBytesMax } from '../../core/limits.ts'
 import { batches } from '../../core/lists.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/tombstones_pb.ts'
 import { keptUntilMs, type Version } from '../../storage/versions/version.ts'
@@ -93,7 +92,9 @@ export class WatermarkFacts {
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
     const watermarks = this.#watermarks
     for (const partition of partitions) {
-      getOrCreate(this.#offered, peer, () => new Map()).set(partition, this.#vectorOf(partition))
+      this.#offered
+        .getOrInsertComputed(peer, () => new Map())
+        .set(partition, this.#vectorOf(partition))
       const times = watermarks.sessions.voidCount(partition)
       if (times > 0) this.#voidsAtStart.set(pairKey(peer, partition), times)
     }
@@ -284,7 +285,7 @@ export class WatermarkFacts {
       const proofs = this.#watermarks.proofsFor(peer, partition)
       if (proofs.length === 0) continue
       const names = proofs.map(({ pair, table }) => `${pair.a} ${pair.b} ${nameOfTable(table)}`)
-      const offer = getOrCreate(offers, names.sort().join(), () => {
+      const offer = offers.getOrInsertComputed(names.sort().join(), () => {
         const content = encodeRelayedProofs(proofs)
         const name = nameOfContent(content)
         this.#relayed.set(name, content)

@@ -1,6 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { mark } from '../../core/coverage-marks.ts'
-import { getOrCreate, increaseCount } from '../../core/maps.ts'
+import { increaseCount } from '../../core/maps.ts'
 import { isDead, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import { IncarnationArchives } from './incarnation-archives.ts'
@@ -341,7 +341,7 @@ class SessionEvidence {
   readonly #voidCount = new Map<number, number>()
 
   noteEqual(peer: string, partition: number): void {
-    getOrCreate(this.#equalWith, partition, () => new Set()).add(peer)
+    this.#equalWith.getOrInsertComputed(partition, () => new Set()).add(peer)
   }
 
   /** Forgets the finished sessions, because the rows that they compared may be gone. */

@@ -4,7 +4,6 @@
  */
 
 import { distinct, sumOf } from '../../core/lists.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { maxBy } from '../../core/order.ts'
 import { type Claimant, tieFraction } from './claimant.ts'
 import { type SpreadRule, weightOf } from './shares.ts'
@@ -158,7 +157,7 @@ export class Grouping {
 
   /** The capacity of a group, which is 0 if it is broken. */
   readonly #capacityOf = (group: Group): number =>
-    getOrCreate(this.#capacities, group, () => this.#rule.capacityOf(group))
+    this.#capacities.getOrInsertComputed(group, () => this.#rule.capacityOf(group))
 }
 
 /**

@@ -1,7 +1,6 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { Clock } from '../../core/ports.ts'
 import { isoTime } from '../../core/wording.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
@@ -71,7 +70,7 @@ export class QuarantineAdmin implements QuarantineApi {
    * - `precondition_failed` if it would supersede a newer value in an `lww`, `crdt` or consistent bucket.
    */
   restore(id: string): Promise<void> {
-    return getOrCreate(this.#restoring, id, () =>
+    return this.#restoring.getOrInsertComputed(id, () =>
       this.#restore(id).finally(() => this.#restoring.delete(id))
     )
   }

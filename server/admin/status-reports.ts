@@ -2,7 +2,6 @@
 
 import { toHex } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { redact } from '../../core/redaction.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { ClientRing, LocalStatus, RingReport } from '../api/status-api.ts'
@@ -17,8 +16,8 @@ const clientRings = new WeakMap<ClusterMetadata, WeakMap<ReadonlySet<string>, Cl
 
 /** Returns the body of `GET /ring`. It is computed once for each version of the cluster's metadata and each set of slow nodes. */
 export function clientRingOf(cluster: ClusterState, slowNodes: ReadonlySet<string>): ClientRing {
-  const rings = getOrCreate(clientRings, cluster.metadata, () => new WeakMap())
-  return getOrCreate(rings, slowNodes, () => describeClientRing(cluster, slowNodes))
+  const rings = clientRings.getOrInsertComputed(cluster.metadata, () => new WeakMap())
+  return rings.getOrInsertComputed(slowNodes, () => describeClientRing(cluster, slowNodes))
 }
 
 function describeClientRing(

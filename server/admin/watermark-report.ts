@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../core/maps.ts'
 import { sortedByKey } from '../../core/order.ts'
 import type { Standings } from '../../repair/standings.ts'
 import type { ReplicaPair } from '../../repair/tombstones/replica-proofs.ts'
@@ -27,7 +26,7 @@ export function watermarkReport(sources: WatermarkSources): WatermarkReport {
   const partitions = partitionsHeld({ trees, isReplica })
   const pairs = new Map<string, { nodes: string[]; unproven: number; lagging: number }>()
   const entryOf = ({ a, b }: ReplicaPair) =>
-    getOrCreate(pairs, `${a},${b}`, () => ({ nodes: [a, b], unproven: 0, lagging: 0 }))
+    pairs.getOrInsertComputed(`${a},${b}`, () => ({ nodes: [a, b], unproven: 0, lagging: 0 }))
   let unproven = 0
   let lagging = 0
   let oldestSeconds = 0

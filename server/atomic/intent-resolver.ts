@@ -1,5 +1,4 @@
 import { logIfBug } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { pause, withTimeLimit } from '../../core/waiting.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
@@ -50,7 +49,7 @@ export class IntentResolver implements IntentWaits {
 
   async wait(key: ObjectKey, intent: StoredIntent, timeoutMs: number): Promise<void> {
     const isFirst = !this.#waits.has(key.id)
-    const wait = getOrCreate(this.#waits, key.id, () => Promise.withResolvers())
+    const wait = this.#waits.getOrInsertComputed(key.id, () => Promise.withResolvers())
     const isAwaited = () => this.#waits.get(key.id) === wait
     if (isFirst) {
       void this.#resolve(key, intent, isAwaited).then(() => {

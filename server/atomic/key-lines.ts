@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../core/maps.ts'
 import { type Deadlines, tooLate, withTimeLimit } from '../../core/waiting.ts'
 import type { RequestRecord } from '../process/request-record.ts'
 
@@ -35,7 +34,7 @@ export class KeyLines {
    * passes first, or if its client leaves. Otherwise it must call `leave`.
    */
   enter(keyId: string, request: RequestRecord): true | Promise<boolean> {
-    const line = getOrCreate(this.#lines, keyId, () => ({ running: 0, waiting: [] }))
+    const line = this.#lines.getOrInsertComputed(keyId, () => ({ running: 0, waiting: [] }))
     if (line.running === runningMax) return this.#wait(line, request)
     line.running++
     return true

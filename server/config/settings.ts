@@ -1,5 +1,4 @@
 import { Check } from 'typebox/schema'
-import { getOrCreate } from '../../core/maps.ts'
 import { hasThousandsPoint } from '../../core/typed-text.ts'
 import { formatByteSize, parseByteSize } from './byte-size.ts'
 import { parseDurationMs } from './duration.ts'
@@ -43,7 +42,7 @@ export const settingsByPath = new Map(settings.map((setting) => [setting.path, s
 export const groups = new Map<string, Setting[]>()
 for (const setting of settings) {
   for (const { index } of setting.path.matchAll(/\./g)) {
-    getOrCreate(groups, setting.path.slice(0, index), () => []).push(setting)
+    groups.getOrInsertComputed(setting.path.slice(0, index), () => []).push(setting)
   }
 }
 

@@ -3,7 +3,6 @@ import { AnnealError } from '../../core/errors.ts'
 import { keyBytes, keyText } from '../../core/key-text.ts'
 import { clockSkewMsMax, keyBytesCeiling } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { pause } from '../../core/waiting.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -271,7 +270,7 @@ export class DataService {
     const record = this.#context.cluster.buckets.get(bucket)
     // A bucket without a record is in its first generation, whose stored bucket is the name.
     if (record === undefined) return this.checkName('bucket', bucket)
-    return getOrCreate(this.#storedBuckets, record, () => {
+    return this.#storedBuckets.getOrInsertComputed(record, () => {
       this.checkName('bucket', bucket)
       return ownBytes(storedBucket(bucket, generationIn(record)))
     })

@@ -1,5 +1,4 @@
 import { AnnealError } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { type Grant, hasAllBuckets, hasBucket } from '../cluster/access/permissions.ts'
 import { type BucketProperties, isDefault, quotaNames } from '../cluster/buckets/bucket-record.ts'
 import { notApplied } from '../paxos/command.ts'
@@ -48,7 +47,7 @@ export class Tenants {
       return null
     const { cluster } = this.#context
     if (!isDefault(cluster.propertiesOf(bucket))) return null
-    const isUnderQuota = getOrCreate(this.#isUnderQuota, grant.buckets, () =>
+    const isUnderQuota = this.#isUnderQuota.getOrInsertComputed(grant.buckets, () =>
       this.#quotas.buckets.some((name) => hasBucket(grant, name))
     )
     if (!isUnderQuota) return null

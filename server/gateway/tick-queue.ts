@@ -1,5 +1,5 @@
 import { setImmediate as nextTick } from 'node:timers/promises'
-import { getOrCreate, increaseCount } from '../../core/maps.ts'
+import { increaseCount } from '../../core/maps.ts'
 import type { Clock } from '../../core/ports.ts'
 import { acceptsPerTick } from '../process/client-port.ts'
 import { openGroup, strangers } from '../process/fair-share.ts'
@@ -89,7 +89,7 @@ export class TickQueue {
    * take one place in the queue, and the newest goes first, because in a long line the oldest have lost their clients.
    */
   queueHandshake({ address }: Party, begin: () => boolean): void {
-    const waiting = getOrCreate(this.#handshakes, address, () => [])
+    const waiting = this.#handshakes.getOrInsertComputed(address, () => [])
     if (waiting.length === 2 * handshakesKept) waiting.splice(0, handshakesKept)
     if (waiting.push(begin) === 1) void this.#runHandshakes(address, waiting)
   }

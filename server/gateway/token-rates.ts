@@ -1,6 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
 import { kibi } from '../../core/limits.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
 
@@ -61,7 +60,10 @@ export class TokenRates {
   /** Returns the balance of a token, with all that it has earned up to now. */
   #balanceOf(name: string | null, rate: number): { requests: number } {
     const atMs = this.#clock.monotonic()
-    const balance = getOrCreate(this.#balances, `${rate} ${name}`, () => ({ requests: rate, atMs }))
+    const balance = this.#balances.getOrInsertComputed(`${rate} ${name}`, () => ({
+      requests: rate,
+      atMs
+    }))
     const earned = (rate * (atMs - balance.atMs)) / 1000
     balance.requests = Math.min(rate, balance.requests + earned)
     balance.atMs = atMs

@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../core/maps.ts'
 import { lowerMedian } from '../../core/order.ts'
 import type { Clock, Log, TimerHandle, Timers } from '../../core/ports.ts'
 import { deadlinesOf, tooLate, withTimeLimit } from '../../core/waiting.ts'
@@ -254,7 +253,7 @@ export class Health {
     answer: Promise<T>,
     mayGiveUp: () => boolean = () => true
   ): Promise<T | typeof outOfReach> {
-    const waiters = getOrCreate(this.#waiters, peer, () => new Set())
+    const waiters = this.#waiters.getOrInsertComputed(peer, () => new Set())
     return new Promise((resolve) => {
       const end = (result: T | typeof outOfReach) => {
         waiters.delete(giveUp)

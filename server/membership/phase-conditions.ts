@@ -1,5 +1,4 @@
 import { mark } from '../../core/coverage-marks.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { copiesOn, hasReached, includesMember, layoutsSince } from '../../ring/layout.ts'
 import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
 import { allPartitions, isMoving, type Ring, targetOf } from '../../ring/ring.ts'
@@ -43,7 +42,7 @@ export function holdupsOf(facts: ChangeFacts): Holdups {
   for (const partition of allPartitions(ring)) {
     const isDone = (id: string) => waiting.get(id)?.has(partition) === false && !ring.dead.has(id)
     for (const id of nodesAwaited(facts, partition, isDone, excused)) {
-      getOrCreate(holdups, id, () => []).push(partition)
+      holdups.getOrInsertComputed(id, () => []).push(partition)
     }
   }
   return holdups

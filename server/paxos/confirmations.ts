@@ -1,5 +1,4 @@
 import { equalBytes } from '../../core/bytes.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { Trace } from '../../core/trace.ts'
 import { votingQuorum } from '../../ring/quorum.ts'
 import type { Ring } from '../../ring/ring.ts'
@@ -42,7 +41,7 @@ export class Confirmations {
     const { cluster, timers } = this.#context
     const { ring } = cluster
     if (this.#open.size === 0) timers.atEndOfTick(() => this.#sendAll())
-    const ofVoters = getOrCreate(this.#open, nameOfVoters(ring, term.partition), () => [])
+    const ofVoters = this.#open.getOrInsertComputed(nameOfVoters(ring, term.partition), () => [])
     let shared = ofVoters.find((one) => one.ring === ring && equalBytes(one.bucket, bucket))
     if (shared === undefined) {
       shared = { ring, bucket, terms: new Set(), commands: [], votes: Promise.withResolvers() }
@@ -83,7 +82,7 @@ const names = new WeakMap<Ring, string[]>()
 
 /** Returns a text that is equal for two partitions if they have the same voters in each layout. */
 function nameOfVoters(ring: Ring, partition: number): string {
-  const byPartition = getOrCreate(names, ring, () => [])
+  const byPartition = names.getOrInsertComputed(ring, () => [])
   byPartition[partition] ??= JSON.stringify(
     votingQuorum(ring, partition).map(({ replicas, needed }) => [replicas.toSorted(), needed])
   )

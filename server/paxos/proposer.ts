@@ -1,7 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { logIfBug } from '../../core/errors.ts'
 import { except } from '../../core/lists.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { noteWait, type Trace } from '../../core/trace.ts'
 import { backoffMs, withTimeLimit } from '../../core/waiting.ts'
 import { isVotingMajority } from '../../ring/quorum.ts'
@@ -111,7 +110,11 @@ export class Proposer {
       )
     }
     const alarm = deadlines.deadline(timeOut, deadlineMs - clock.monotonic())
-    const queue = getOrCreate(leadership.queues, key.id, () => ({ key, waiting: [], served: null }))
+    const queue = leadership.queues.getOrInsertComputed(key.id, () => ({
+      key,
+      waiting: [],
+      served: null
+    }))
     queue.waiting.push(submission)
     if (leadership.term.state === 'active') queue.served ??= this.#serve(leadership, queue)
     const outcome = await submission.outcome

@@ -1,7 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { checkInput } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { BallotStore } from '../../storage/rows/ballot-store.ts'
 
@@ -83,7 +82,7 @@ export class StartCounters {
 
   /** Returns the `starts` field of a message about a partition with these replicas. */
   encode(replicas: readonly string[]): Buffer {
-    return getOrCreate(this.#encoded, replicas, () => {
+    return this.#encoded.getOrInsertComputed(replicas, () => {
       const writer = new ByteWriter()
       for (const id of replicas) writer.varint(this.of(id))
       return ownBytes(writer.finish())

@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../core/maps.ts'
 import type { Cause } from './requests.ts'
 
 /** The requests of one cause and their responses. A session counts as one request. Bytes are counted before compression. */
@@ -19,7 +18,7 @@ export class PeerTraffic {
 
   /** Returns the counts to which the caller adds the bytes. */
   countRequest(cause: Cause): RequestCounts {
-    const counts = getOrCreate(this.byCause, cause, () => ({
+    const counts = this.byCause.getOrInsertComputed(cause, () => ({
       requests: 0,
       requestBytes: 0,
       responseBytes: 0
@@ -39,7 +38,7 @@ export class Traffic {
   readonly byPeer = new Map<string, PeerTraffic>()
 
   with(id: string): PeerTraffic {
-    return getOrCreate(this.byPeer, id, () => new PeerTraffic())
+    return this.byPeer.getOrInsertComputed(id, () => new PeerTraffic())
   }
 }
 

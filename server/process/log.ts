@@ -1,7 +1,6 @@
 import { isatty } from 'node:tty'
 import { type DestinationStream, pino, stdTimeFunctions } from 'pino'
 import { prettyFactory } from 'pino-pretty'
-import { getOrCreate } from '../../core/maps.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { hideKeys, logFields, logText } from './log-fields.ts'
 import { descriptors, openOutput } from './output.ts'
@@ -107,7 +106,7 @@ export function rateLimitedLog(log: Log, clock: Clock, perMinute: number): Log {
     // Messages should be constants. If they are not, the excess shares one tally to bound the map.
     const known = tallies.has(`${level} ${message}`) || tallies.size < eventNamesMax
     const name = known ? message : 'other events'
-    const tally = getOrCreate(tallies, `${level} ${name}`, () => ({
+    const tally = tallies.getOrInsertComputed(`${level} ${name}`, () => ({
       level,
       message: name,
       count: 0

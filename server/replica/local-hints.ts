@@ -1,6 +1,5 @@
 import { mark } from '../../core/coverage-marks.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { Log } from '../../core/ports.ts'
 import type { HintPeriod } from '../../storage/hints/hint-places.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
@@ -96,7 +95,7 @@ export class LocalHints {
       const period = hints.places.periodOf(target, partitionOf(key))
       if (period === null) return null
       mark('a hint is announced before it counts')
-      return getOrCreate(this.#announcements, period, announce)
+      return this.#announcements.getOrInsertComputed(period, announce)
     })
     await durable
     await Promise.all(announcements)

@@ -1,6 +1,5 @@
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
-import { getOrCreate } from '../../core/maps.ts'
 import { describeShown } from './certificate-path.ts'
 
 /** The empty string means no problem. */
@@ -8,7 +7,7 @@ const certificateProblems = new WeakMap<Socket, string>()
 
 /** Why the connection has no client certificate that the CA vouches for; null if it has one. */
 export function clientCertificateProblem(socket: Socket): string | null {
-  return getOrCreate(certificateProblems, socket, () => problemOf(socket)) || null
+  return certificateProblems.getOrInsertComputed(socket, () => problemOf(socket)) || null
 }
 
 function problemOf(socket: Socket): string {

@@ -1,5 +1,4 @@
 import { AnnealError } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { countHosts } from '../../ring/hosts.ts'
 import { isMetBy, majority } from '../../ring/quorum.ts'
 import { allPartitions, type Ring } from '../../ring/ring.ts'
@@ -36,7 +35,7 @@ export class WatchQuorum {
     const name = nodes.toSorted().join(' ')
     const isMetIn = (partition: number) =>
       isMetBy(this.#cluster.quorumOf(watchQuorum, partition), (id) => nodes.includes(id))
-    return getOrCreate(this.#results, name, () => allPartitions(ring).every(isMetIn))
+    return this.#results.getOrInsertComputed(name, () => allPartitions(ring).every(isMetIn))
   }
 
   /**

@@ -1,5 +1,4 @@
 import { ByteReader, ByteWriter, latin1Of, noBytes } from '../../core/bytes.ts'
-import { getOrCreate } from '../../core/maps.ts'
 
 /** Live keys and the bytes of their values, or a change of both. */
 export interface Count {
@@ -44,7 +43,7 @@ export class CountTable {
 
   /** Adds to a cell, or replaces one that has another scan id. */
   add(bucket: string, partition: number, change: Cell): void {
-    const cells = getOrCreate(this.buckets, bucket, () => new Map())
+    const cells = this.buckets.getOrInsertComputed(bucket, () => new Map())
     const cell = cells.get(partition)
     if (cell === undefined) this.cellCount++
     if (cell?.scanId !== change.scanId) cells.set(partition, { ...change })

@@ -1,4 +1,4 @@
-import { getOrCreate, increaseCount } from '../../core/maps.ts'
+import { increaseCount } from '../../core/maps.ts'
 import type { Versions } from '../versions/version.ts'
 import { type Incarnation, incarnationOf } from '../versions/version-vector.ts'
 import { groupOf } from './hint-places.ts'
@@ -35,15 +35,17 @@ export class HintIndex {
   readonly #dots = new Map<number, Map<Incarnation, MinimumTracker>>()
 
   add(hint: IndexedHint): void {
-    const totals = getOrCreate(this.#targets, hint.target, () => new Totals())
+    const totals = this.#targets.getOrInsertComputed(hint.target, () => new Totals())
     totals.count++
     totals.bytes += hint.bytes
     totals.stored.add(hint.storedMs)
     increaseCount(totals.groups, groupOf(hint.partition))
     increaseCount(totals.partitions, hint.partition)
-    const dots = getOrCreate(this.#dots, hint.partition, () => new Map())
+    const dots = this.#dots.getOrInsertComputed(hint.partition, () => new Map())
     for (const { dot } of hint.versions) {
-      getOrCreate(dots, incarnationOf(dot.actor), () => new MinimumTracker()).add(dot.counter)
+      dots
+        .getOrInsertComputed(incarnationOf(dot.actor), () => new MinimumTracker())
+        .add(dot.counter)
     }
   }
 

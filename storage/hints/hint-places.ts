@@ -1,5 +1,3 @@
-import { getOrCreate } from '../../core/maps.ts'
-
 /** The number of partition groups. It is fixed, which keeps the announcement to peers short. */
 const groupCount = 256
 
@@ -28,8 +26,8 @@ export class HintPlaces {
   }
 
   add(target: string, partition: number): void {
-    const periods = getOrCreate(this.#periods, target, () => new Map())
-    getOrCreate(periods, groupOf(partition), () => new HintPeriod())
+    const periods = this.#periods.getOrInsertComputed(target, () => new Map())
+    periods.getOrInsertComputed(groupOf(partition), () => new HintPeriod())
   }
 
   /** Assumes hints in all partitions, for a target whose hints are not indexed yet. */

@@ -1,5 +1,3 @@
-import { getOrCreate } from '../../core/maps.ts'
-
 /** What one holder's hints prove about the rows that their target lacks in one partition. */
 export interface HintedRows {
   readonly partition: number
@@ -34,7 +32,10 @@ export class HintedRowsTally {
   }
 
   #of(target: string, partition: number): HintedRows {
-    const partitions = getOrCreate(this.#targets, target, () => new Map<number, HintedRows>())
-    return getOrCreate(partitions, partition, () => ({ partition, rows: 0, newRows: 0 }))
+    const partitions = this.#targets.getOrInsertComputed(
+      target,
+      () => new Map<number, HintedRows>()
+    )
+    return partitions.getOrInsertComputed(partition, () => ({ partition, rows: 0, newRows: 0 }))
   }
 }

@@ -1,7 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { equalBytes, latin1Bytes, ownBytes } from '../../core/bytes.ts'
 import { kibi, mebi } from '../../core/limits.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import {
   isMalformed,
   isObjectRowKey,
@@ -103,7 +102,7 @@ export class KeyLog {
     const entryBytes = lengthBytes + row.length
     if (this.#isOmitting || entryBytes >= pageBytes || this.bytesMax === 0) return
     const { partition } = this.#trees.leafOf(key)
-    const log = getOrCreate(this.#logs, partition, newPartitionLog)
+    const log = this.#logs.getOrInsertComputed(partition, newPartitionLog)
     if ((log.end % pageBytes) + entryBytes >= pageBytes) {
       this.#writeOpenPage(partition, log)
       this.#leavePage(log)

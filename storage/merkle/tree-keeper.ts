@@ -1,6 +1,5 @@
 import { leavesPerPartition } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import { ascending } from '../../core/order.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
 import { allPartitions } from '../../ring/ring.ts'
@@ -147,7 +146,7 @@ export class TreeKeeper {
       this.verifyInSteps(partition, async () => {})
         .then(({ faulty }) => faulty)
         .finally(() => this.#verifying.delete(partition))
-    return getOrCreate(this.#verifying, partition, begin)
+    return this.#verifying.getOrInsertComputed(partition, begin)
   }
 
   /** Like `verify`, but awaits `giveWay` between its steps. That may end the scan by rejecting, so calls share nothing. */

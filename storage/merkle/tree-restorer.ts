@@ -1,5 +1,4 @@
 import { AnnealError, messageOf, notReady } from '../../core/errors.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { Log, Timers } from '../../core/ports.ts'
 import { createSleeper, type Sleeper } from '../../core/waiting.ts'
 import { isTransient } from '../rows/damage.ts'
@@ -28,7 +27,7 @@ export class TreeRestorer {
   async ready(partition: number): Promise<void> {
     if (this.#context.trees.isTrusted(partition)) return
     if (this.#stopped !== null) throw this.#stopped
-    const waiting = getOrCreate(this.#waiting, partition, () => Promise.withResolvers())
+    const waiting = this.#waiting.getOrInsertComputed(partition, () => Promise.withResolvers())
     this.#enqueue(partition)
     return waiting.promise
   }

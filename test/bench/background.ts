@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import type { Command } from 'commander'
 import { wholeNumber } from '../../cli/common/options.ts'
 import { sumOf } from '../../core/lists.ts'
-import { getOrCreate } from '../../core/maps.ts'
 import type { Node } from '../../server/node/node.ts'
 import { topicOf } from '../../server/watch/topics.ts'
 import { SimCluster } from '../simulator/world/sim-cluster.ts'
@@ -98,7 +97,7 @@ export function totalsOf(nodes: readonly Node[]): Map<string, Rate> {
     .flatMap(({ byCause }) => [...byCause])
     .filter(([cause]) => !foreground.has(cause))
   for (const [cause, { requests, requestBytes, responseBytes }] of counted) {
-    const total = getOrCreate(totals, cause, () => ({ messages: 0, bytes: 0 }))
+    const total = totals.getOrInsertComputed(cause, () => ({ messages: 0, bytes: 0 }))
     total.messages += 2 * requests
     total.bytes += requestBytes + responseBytes
   }

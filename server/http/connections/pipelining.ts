@@ -2,7 +2,6 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { totalLength } from '../../../core/bytes.ts'
 import { mebi } from '../../../core/limits.ts'
-import { getOrCreate } from '../../../core/maps.ts'
 import type { FairShare, Hold } from '../../process/fair-share.ts'
 import { connectionOf } from './http-connection.ts'
 
@@ -39,7 +38,7 @@ export function afterEarlierRequests(
   const request = response.req
   const { socket, url = '', rawHeaders } = request
   if (socket.destroyed) return
-  const queue = getOrCreate(queues, socket, () => {
+  const queue = queues.getOrInsertComputed(socket, () => {
     const hold = memory.hold(connectionOf(socket).slot.party)
     hold.waitForClient(() => socket.destroy())
     socket.once('close', () => hold.release())

@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../../core/maps.ts'
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../../core/ports.ts'
 import { backoffMs } from '../../../core/waiting.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
@@ -240,7 +239,7 @@ export class BallotCatchUps implements CatchUpGoals {
   async #ask(peer: string, open: readonly PartitionCatchUp[]): Promise<void> {
     const { ballots, exchange, clock, random } = this.#options
     const ring = this.#options.ring()
-    const pace = getOrCreate(this.#paces, peer, () => new ExchangePace())
+    const pace = this.#paces.getOrInsertComputed(peer, () => new ExchangePace())
     if (pace.isAsking) return
     const asked = open.flatMap(({ partition, attempt }) =>
       attempt !== null && ring.replicas(partition).includes(peer) ? { partition, attempt } : []

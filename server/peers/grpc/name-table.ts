@@ -1,5 +1,4 @@
 import { messageOf } from '../../../core/errors.ts'
-import { getOrCreate } from '../../../core/maps.ts'
 import type { Clock, Timers } from '../../../core/ports.ts'
 import { deadlinesOf, tooLate, withTimeLimit } from '../../../core/waiting.ts'
 
@@ -75,7 +74,7 @@ export class NameTable {
   }
 
   #knownOf(name: string): KnownAddresses {
-    return getOrCreate(this.#known, name, () => new KnownAddresses())
+    return this.#known.getOrInsertComputed(name, () => new KnownAddresses())
   }
 
   /**

@@ -3,7 +3,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { listingDigestsLevel } from '../../../core/feature-level.ts'
 import { mebi } from '../../../core/limits.ts'
 import { distinct } from '../../../core/lists.ts'
-import { getOrCreate, increaseCount } from '../../../core/maps.ts'
+import { increaseCount } from '../../../core/maps.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import { noteWait, type Trace } from '../../../core/trace.ts'
 import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
@@ -194,7 +194,7 @@ export class ListingRound {
   #targetsByHolder(): Map<string, Set<string>> {
     const targets = new Map<string, Set<string>>()
     const add = (holder: string, replica: string) =>
-      getOrCreate(targets, holder, () => new Set<string>()).add(replica)
+      targets.getOrInsertComputed(holder, () => new Set<string>()).add(replica)
     for (const { holders, fallbacks, replicas } of this.#parts) {
       for (const [replica, ids] of holders) for (const id of ids) add(id, replica)
       for (const id of fallbacks.values()) for (const replica of replicas) add(id, replica)

@@ -2,7 +2,6 @@ import { asBuffer } from '../../../core/bytes.ts'
 import { AnnealError, notReady } from '../../../core/errors.ts'
 import { inlineValueBytesMax, listLimitMax, mebi, pageValueBytesMax } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/lists.ts'
-import { getOrCreate } from '../../../core/maps.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
@@ -98,8 +97,7 @@ export class Listings {
     const { deadline } = ownRequest(clock, request.timeoutMs)
     // Once half of its time is used up, the page starts no new work.
     const isLate = () => deadline.leftMs < request.timeoutMs / 2
-    const latencies = getOrCreate(
-      this.#latencies,
+    const latencies = this.#latencies.getOrInsertComputed(
       Math.round(Math.log10(request.limit)),
       () => new PeerLatencies(this.#context)
     )

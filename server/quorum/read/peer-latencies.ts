@@ -1,5 +1,4 @@
 import { LatencyHistogram } from '../../../core/latency-histogram.ts'
-import { getOrCreate } from '../../../core/maps.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
 const speculationPercentile = 0.99
@@ -42,7 +41,7 @@ export class PeerLatencies {
 
   observe(peer: string, durationMs: number): void {
     if (this.#context.cluster.isFar(peer)) return
-    getOrCreate(this.#latencies, peer, () => new PeerLatency()).observe(durationMs)
+    this.#latencies.getOrInsertComputed(peer, () => new PeerLatency()).observe(durationMs)
   }
 
   /**

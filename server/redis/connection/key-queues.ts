@@ -1,7 +1,6 @@
 import { assert } from '../../../core/assert.ts'
 import { AnnealError, notReady } from '../../../core/errors.ts'
 import { sumOf } from '../../../core/lists.ts'
-import { getOrCreate } from '../../../core/maps.ts'
 import type { Computed, LackOfRoom } from '../../atomic/computation.ts'
 import { bucketOf } from '../../cluster/buckets/database-buckets.ts'
 import type { Ticket } from '../../gateway/admission-ticket.ts'
@@ -129,7 +128,7 @@ export class KeyQueues {
     const queues = work.parts.map(({ key }) => {
       databases.observeKey(work.isReadOnly ? 'read' : 'write', work.database, key)
       const id = `${work.database} ${key}`
-      return getOrCreate(this.#queues, id, () => ({ id, jobs: [], jobsMax: listJobsMax }))
+      return this.#queues.getOrInsertComputed(id, () => ({ id, jobs: [], jobsMax: listJobsMax }))
     })
     const commands = commandsOf(work)
     const job: Job = {
@@ -313,7 +312,7 @@ export class KeyQueues {
     const repeated = { ...list, replyBytesMax: neededBytes + smallReplyBytes }
     if (used + this.#runningBytes + repeated.replyBytesMax < rules.limit / 2)
       void this.#runBatch([repeated])
-    else getOrCreate(this.#waitingForMemory, list.first.slot, () => []).push(repeated)
+    else this.#waitingForMemory.getOrInsertComputed(list.first.slot, () => []).push(repeated)
   }
 
   /** Resolves the jobs that have a reply. A list may have stopped early, and its other jobs then stay in the queue. */

@@ -2,7 +2,6 @@
 
 import { checkInput } from '../../../core/errors.ts'
 import { atomicKeysMax } from '../../../core/limits.ts'
-import { getOrCreate } from '../../../core/maps.ts'
 import { readRevision } from '../commands/command-list.ts'
 import { fail } from '../commands/key-command.ts'
 import type { KeyReplies, KeyWork } from '../connection/key-queues.ts'
@@ -213,7 +212,12 @@ function startCommands(
 function byKey(held: readonly HeldCommand[], watched: WatchedKey | null): HeldKey[] {
   const keys = new Map<string, HeldKey>()
   const heldKey = (database: number, key: string, watchedRevision?: bigint) =>
-    getOrCreate(keys, `${database} ${key}`, () => ({ database, key, watchedRevision, held: [] }))
+    keys.getOrInsertComputed(`${database} ${key}`, () => ({
+      database,
+      key,
+      watchedRevision,
+      held: []
+    }))
   if (watched !== null) heldKey(watched.database, watched.key, watched.revision)
   for (const command of held) {
     const { database, parts } = command.work

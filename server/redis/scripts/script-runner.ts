@@ -3,7 +3,6 @@ import { extname } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { LRUCache } from 'lru-cache'
 import { AnnealError, codeOf } from '../../../core/errors.ts'
-import { getOrCreate } from '../../../core/maps.ts'
 import { collectionCache } from '../commands/collection-cache.ts'
 import { type ScriptJob, type ScriptResult, stoppedResult } from './script-job.ts'
 
@@ -35,7 +34,7 @@ export class ScriptRunner {
   /** An error of the script is part of its result. Errors: `overloaded` if the job has waited too long. */
   run(job: ScriptJob): Promise<ScriptResult> {
     const waiting = { job, queuedMs: performance.now(), ...Promise.withResolvers<ScriptResult>() }
-    getOrCreate(this.#queues, job.sender.connection, () => []).push(waiting)
+    this.#queues.getOrInsertComputed(job.sender.connection, () => []).push(waiting)
     if (!this.#isServing) void this.#serve()
     return waiting.promise
   }

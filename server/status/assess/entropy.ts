@@ -1,5 +1,4 @@
 import { idsOf, sumOf } from '../../../core/lists.ts'
-import { getOrCreate } from '../../../core/maps.ts'
 import { compareByKey } from '../../../core/order.ts'
 import { secondsLeft } from '../../../core/recent-rate.ts'
 import { amount, roughDuration } from '../../../core/wording.ts'
@@ -118,7 +117,7 @@ function gapsOf(
       2 * counted.length > replicas.length &&
       replicas.filter(liveness.isUp).length === counted.length
     for (const { node, state, missedRows, missedNewRows } of copies) {
-      const gap = getOrCreate(gaps, node, noGap)
+      const gap = gaps.getOrInsertComputed(node, noGap)
       const holders = hinted.get(`${node} ${partition}`) ?? []
       // Two holders may have hints of the same key, but only one write has created it.
       const bounds = holders.map(({ rows }) => rows)

@@ -1,6 +1,5 @@
 import { latin1Bytes, latin1Of } from '../../../core/bytes.ts'
 import { keyBytes, keyText } from '../../../core/key-text.ts'
-import { getOrCreate } from '../../../core/maps.ts'
 import type { Clock, RandomSource } from '../../../core/ports.ts'
 import { type Grant, hasBucket } from '../../cluster/access/permissions.ts'
 import type { NodeFigures } from '../cluster-view.ts'
@@ -131,7 +130,7 @@ export function mergeHotKeys(reports: readonly NodeFigures['hotKeys'][]): Overvi
   for (const report of reports.flatMap((each) => each.slice(0, reportedMax))) {
     const [bucket, key] = [keyText(report.bucket), keyText(report.key)]
     const id = `${bucket.length} ${bucket}${key}`
-    const sum = getOrCreate(merged, id, () => ({
+    const sum = merged.getOrInsertComputed(id, () => ({
       bucket,
       key,
       readsPerSecond: 0,

@@ -1,5 +1,4 @@
 import { sum, sumOf } from '../../../core/lists.ts'
-import { getOrCreate } from '../../../core/maps.ts'
 import type { LoadStep } from '../cluster-view.ts'
 import type { ClusterLoad } from '../schemas.ts'
 
@@ -149,7 +148,7 @@ function noSums(startMs: number): LoadSums {
 
 function addTo(steps: Map<number, LoadSums>, sample: LoadStep, stepSeconds: number): void {
   const startMs = sample.startMs - (sample.startMs % (stepSeconds * 1000))
-  const sums = getOrCreate(steps, startMs, () => noSums(startMs))
+  const sums = steps.getOrInsertComputed(startMs, () => noSums(startMs))
   for (const name of sumNames) sums[name] += sample[name]
   // The processes of a host share its disk, so their readings must not be added.
   sums.diskUsed = Math.max(sums.diskUsed, sample.diskUsed)

@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../../core/maps.ts'
 import { capitalized } from '../../../core/wording.ts'
 import { describeSlowness } from '../../health/slowness.ts'
 import { assessAvailability } from '../assess/availability.ts'
@@ -93,7 +92,7 @@ export class AlarmWatch {
     // Only the node itself can tell whether an alarm about it still holds.
     const isUnknown =
       vitals.down.includes(node) && Object.hasOwn(alarmsAbout(node, vitals), subject)
-    const resolved = getOrCreate(this.#resolvedFor, node, () => new Set())
+    const resolved = this.#resolvedFor.getOrInsertComputed(node, () => new Set())
     if (isUnknown || isInMinority(vitals) || resolved.has(subject)) return
     resolved.add(subject)
     this.#history.resolve(alarm)

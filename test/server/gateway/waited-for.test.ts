@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
-import { getOrCreate } from '../../../core/maps.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { RequestOptions } from '../../../server/data/data-request.ts'
 import { Ticket } from '../../../server/gateway/admission-ticket.ts'
@@ -45,7 +44,7 @@ async function started(bucket: 'b' | 'c', nodes = 3) {
       isConnected: true,
       describe: () => ({})
     }
-    const gateway = getOrCreate(gateways, node, () => new Gateway(gatewayApiOf(node), 10))
+    const gateway = gateways.getOrInsertComputed(node, () => new Gateway(gatewayApiOf(node), 10))
     const ticket = new Ticket(gateway, caller, 'put')
     await Promise.all([ticket.start(0), setImmediate()])
     await cluster.settle(send(node, { trace: ticket }))
