@@ -1,9 +1,8 @@
-import { toHex } from '../core/bytes.ts'
 import { messageOf } from '../core/errors.ts'
+import { RateMeter } from '../core/rate-meter.ts'
 import { RecentRate } from '../core/recent-rate.ts'
 import { createSleeper, type Sleeper } from '../core/waiting.ts'
 import { isoTime, optionalIsoTime } from '../core/wording.ts'
-import { ByteRateLimit } from './byte-rate-limit.ts'
 import type { Archive } from './format/archive.ts'
 import type { BackupPorts } from './ports.ts'
 
@@ -95,7 +94,7 @@ export class Job {
   readonly #problems = new Set<string>()
   readonly #notes = new Set<string>()
   readonly #stopping: AbortController
-  readonly #rateLimit: ByteRateLimit
+  readonly #rateLimit: RateMeter
   /** A cancel closes the first sleeper, and the stop of the node closes both. */
   readonly #sleeps: Sleeper
   readonly #lastingSleeps: Sleeper
@@ -114,14 +113,14 @@ export class Job {
     stopping: AbortController,
     bytesPerSecondMax = Infinity
   ) {
-    this.id = toHex(ports.random.bytes(8))
+    this.id = ports.random.bytes(8).toHex()
     this.action = action
     this.target = target.name
     this.ports = ports
     this.startedMs = ports.clock.now()
     this.#stopping = stopping
     this.bytesPerSecondMax = bytesPerSecondMax
-    this.#rateLimit = new ByteRateLimit(bytesPerSecondMax)
+    this.#rateLimit = new RateMeter(bytesPerSecondMax, 0)
     this.#rate = new RecentRate(ports.clock)
     this.#sleeps = createSleeper(ports.timers)
     this.#lastingSleeps = createSleeper(ports.timers)
@@ -212,7 +211,7 @@ export class Job {
   /** Counts bytes against the rate limit, and returns the milliseconds until it allows more. */
   charge(bytes: number): number {
     this.pacedBytes += bytes
-    return this.#rateLimit.charge(bytes, this.ports.clock.monotonic())
+    return this.#rateLimit.take(bytes, this.ports.clock.monotonic())
   }
 
   /** Resolves after `ms`. Rejects as soon as the job is cancelled. */

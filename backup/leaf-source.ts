@@ -1,5 +1,5 @@
 import { assert } from '../core/assert.ts'
-import { ByteWriter, noBytes, toHex } from '../core/bytes.ts'
+import { ByteWriter, noBytes } from '../core/bytes.ts'
 import { AnnealError, checkInput } from '../core/errors.ts'
 import {
   batchBytesMax,
@@ -103,7 +103,7 @@ export class LeafSource {
     asking: string | null
   ): Promise<LeavesSummed> {
     const { trees, lockedBuckets, checkReadable, random } = this.#options
-    this.#processId ??= toHex(random.bytes(8))
+    this.#processId ??= random.bytes(8).toHex()
     checkInput(partition < trees.partitions, `there is no partition ${partition}`)
     await checkReadable(partition, asking)
     const [processId, count] = lockMark.split(' ', 2)

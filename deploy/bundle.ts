@@ -11,6 +11,9 @@ const programs = [
   'storage/leveldb/scan-worker.ts',
   'server/redis/scripts/script-worker.ts'
 ]
+/** esbuild does not know the target in tsconfig.json, and has its own. */
+const logging = { logLevel: 'warning', logOverride: { 'tsconfig.json': 'silent' } } as const
+
 /**
  * classic-level has a native module, and must share the classes of abstract-level with the bundle.
  * wasmoon-lua5.1 loads its WebAssembly from its own folder.
@@ -46,7 +49,7 @@ export async function bundleServer(packageFolder: string, plugins: Plugin[] = []
     plugins,
     banner: { js: requireShim },
     legalComments: 'linked',
-    logLevel: 'warning'
+    ...logging
   })
   for (const file of outputFiles) {
     if (file.path.endsWith('.map')) file.contents = Buffer.from(withLinesOnly(file.text))
@@ -91,7 +94,7 @@ async function bundlePage(folder: string): Promise<void> {
     write: false,
     bundle: true,
     format: 'esm',
-    logLevel: 'warning'
+    ...logging
   })
   await replaceFiles(folder, outputFiles)
 }

@@ -1,5 +1,5 @@
 import { assert } from '../core/assert.ts'
-import { ByteWriter, toHex } from '../core/bytes.ts'
+import { ByteWriter } from '../core/bytes.ts'
 import { hash64 } from '../core/hash.ts'
 import { distinct, idsOf, mapById, splitBy } from '../core/lists.ts'
 import { chooseFallbacks, smallRegionMembersMax } from './fallbacks.ts'
@@ -82,7 +82,7 @@ export function ringOf(
   const writer = new ByteWriter().string(phase)
   for (const { id } of active) writer.string(id)
   for (const id of dead) writer.string(id)
-  const epoch = toHex(hash64(writer.finish()))
+  const epoch = hash64(writer.finish()).toHex()
   if (previous?.epoch === epoch) return previous
   const memberIds = [...named.difference(dead)].sort()
   const { partitions } = options

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, ownBytes, toHex } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { checkInput, DecodeError } from '../../core/errors.ts'
 import { chunkedBytesMax, leavesPerPartition, mebi } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
@@ -64,7 +64,7 @@ export class PackBuilder {
     expectedBytes: number
   ) {
     this.#content = new ByteWriter(expectedBytes)
-    this.name = `${showNumber(backupNumber)}-${toHex(ports.random.bytes(12))}`
+    this.name = `${showNumber(backupNumber)}-${ports.random.bytes(12).toHex()}`
     this.index = { partitions, blocks: [] }
     this.#envelope = envelope
   }

@@ -1,6 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
 import { assert } from '../../core/assert.ts'
-import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { amount, names } from '../../core/wording.ts'
@@ -266,7 +265,7 @@ class Restore {
       .buckets.filter(({ name, generation }) => generation > 0 && name === (into ?? bucket ?? name))
       .map(({ name, generation }) => [name, generation])
     const parts = [fingerprint, ranges, bucket, prefix, into, reviveSeconds, generations]
-    return toHex(hash128(Buffer.from(JSON.stringify(parts))))
+    return hash128(Buffer.from(JSON.stringify(parts))).toHex()
   }
 
   /** A restore with `ifAbsent` is never resumed. It is meant to fill gaps, and a key that it has written may be missing again. */

@@ -1,5 +1,5 @@
 /** A member's part in a restore. A slice is a moment's work on one token range, so a member that fails loses little. */
-import { asBuffer, ByteWriter, equalBytes, toHex } from '../../core/bytes.ts'
+import { asBuffer, ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { AnnealError, checkInput, type ErrorCode, messageOf, notReady } from '../../core/errors.ts'
 import { hash128 } from '../../core/hash.ts'
 import { keyBytes } from '../../core/key-text.ts'
@@ -389,7 +389,7 @@ function checkKeepsSiblings({ versions }: BackedUpKey, type: BucketType): void {
 
 /** Returns a digest that differs for any two backups. */
 export function fingerprintOf({ id, cluster, startedMs, rows, packs }: BackupManifest): string {
-  return toHex(hash128(Buffer.from(JSON.stringify([id, cluster.id, startedMs, rows, packs]))))
+  return hash128(Buffer.from(JSON.stringify([id, cluster.id, startedMs, rows, packs]))).toHex()
 }
 
 /** The error of a restore whose bucket was dropped. The drop has deleted the keys that were restored so far. */

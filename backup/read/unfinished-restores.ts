@@ -6,7 +6,6 @@
  * 2. The operator restores an earlier backup, whose counter is 100.
  * 3. The node returns, and the counter is 210.
  */
-import { toHex } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { RestoreRequest } from './restore-order.ts'
 
@@ -64,5 +63,5 @@ function hasSameSource(a: UnfinishedRestore, b: UnfinishedRestore): boolean {
 }
 
 function digestOf(text: string | undefined): string {
-  return text === undefined ? '' : toHex(hash64(Buffer.from(text)))
+  return text === undefined ? '' : hash64(Buffer.from(text)).toHex()
 }

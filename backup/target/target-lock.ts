@@ -1,4 +1,3 @@
-import { toHex } from '../../core/bytes.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import type { Job } from '../job.ts'
 import { backupFailed, type Target } from './target.ts'
@@ -43,7 +42,7 @@ export class TargetLock {
   private constructor(target: Target, options: LockOptions) {
     this.#target = target
     this.#options = options
-    this.#run = toHex(options.job.ports.random.bytes(8))
+    this.#run = options.job.ports.random.bytes(8).toHex()
     this.#staleMs = options.staleMs ?? defaultStaleMs
     this.#cluster = options.clusterId.slice(0, 8).padEnd(8, '0')
   }

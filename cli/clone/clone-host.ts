@@ -1,11 +1,11 @@
 /** The action of `anneal clone`. See docs/internals/storage.md#clones. */
 
 import { existsSync } from 'node:fs'
-import { ByteRateLimit } from '../../backup/byte-rate-limit.ts'
 import { AnnealClientError } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import { featureLevelProblem } from '../../core/feature-level.ts'
 import { sumOf } from '../../core/lists.ts'
+import { RateMeter } from '../../core/rate-meter.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
 import { roughDuration, showSize } from '../../core/wording.ts'
 import { featureLevelMaxOf } from '../../server/cluster/feature-level.ts'
@@ -142,7 +142,7 @@ class HostCopy implements CopyContext {
   readonly terminal: Terminal
   receivedBytes = 0
   readonly #config: Config
-  readonly #limit: ByteRateLimit
+  readonly #limit: RateMeter
   readonly #rate = new RecentRate({ monotonic: () => performance.now() })
   readonly #failure = new AbortController()
   readonly signal = this.#failure.signal
@@ -151,7 +151,7 @@ class HostCopy implements CopyContext {
   constructor(config: Config, terminal: Terminal, bytesPerSecondMax: number) {
     this.#config = config
     this.terminal = terminal
-    this.#limit = new ByteRateLimit(bytesPerSecondMax)
+    this.#limit = new RateMeter(bytesPerSecondMax, (bytesPerSecondMax * burstMs) / 1000)
   }
 
   async run(processes: readonly Process[], twins: ReadonlyMap<string, readonly Twin[]>) {
@@ -197,7 +197,7 @@ class HostCopy implements CopyContext {
 
   readonly charge = (bytes: number): number => {
     this.receivedBytes += bytes
-    return this.#limit.charge(bytes, performance.now() - burstMs) - burstMs
+    return this.#limit.take(bytes, performance.now())
   }
 
   readonly checkRound = async ({ featureLevel }: RoundHead): Promise<void> => {

@@ -1,4 +1,4 @@
-import { equalBytes, toHex } from '../../core/bytes.ts'
+import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { sum, sumOf } from '../../core/lists.ts'
@@ -314,7 +314,7 @@ class ResponderSession {
     )
     await worker.quarantine(keys, quarantined)
 
-    const table = toHex(request.table)
+    const table = request.table.toHex()
     const isKnown = replica.facts.knows({ kind: 'table', name: table, partitions: [] })
     const equal = decodeRanges(request.equalRanges).filter((one) => isKnown && this.#trees.has(one))
     const proof = { peer: report.peer, partitions: equal, table, isOneWay }

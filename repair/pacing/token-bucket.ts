@@ -1,4 +1,5 @@
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
+import { RateMeter } from '../../core/rate-meter.ts'
 
 interface Waiter {
   readonly bytes: number
@@ -18,9 +19,7 @@ export class TokenBucket {
   takenBytes = 0
   readonly #clock: Clock
   readonly #timers: Timers
-  #bytesPerMs: number
-  #balance = 0
-  #refilledMs: number
+  readonly #meter = new RateMeter(0, 0)
   #waiters: Waiter[] = []
   #timer: TimerHandle | null = null
   #isClosed = false
@@ -28,12 +27,11 @@ export class TokenBucket {
   constructor({ clock, timers }: { clock: Clock; timers: Timers }, bytesPerSecond: number) {
     this.#clock = clock
     this.#timers = timers
-    this.#bytesPerMs = bytesPerSecond / 1000
-    this.#refilledMs = clock.monotonic()
+    this.setRate(bytesPerSecond)
   }
 
   get bytesPerSecond(): number {
-    return this.#bytesPerMs * 1000
+    return this.#meter.perSecond
   }
 
   get waiting(): number {
@@ -42,8 +40,9 @@ export class TokenBucket {
 
   /** Changes the rate. It keeps a debt, but no more savings than the new rate allows. A rate of 0 blocks all callers. */
   setRate(bytesPerSecond: number): void {
-    this.#refill()
-    this.#bytesPerMs = bytesPerSecond / 1000
+    this.#meter.balanceAt(this.#clock.monotonic())
+    this.#meter.perSecond = bytesPerSecond
+    this.#meter.savedMax = (bytesPerSecond * burstMs) / 1000
     this.#serve()
   }
 
@@ -67,25 +66,19 @@ export class TokenBucket {
   #serve(): void {
     this.#timers.clear(this.#timer)
     this.#timer = null
-    this.#refill()
+    const nowMs = this.#clock.monotonic()
+    const isStopped = this.bytesPerSecond === 0
     for (const waiter of this.#waiters.splice(0)) {
       if (this.#isClosed || !waiter.isWanted()) waiter.resolve()
-      else if (this.#balance < 0 || this.#bytesPerMs === 0) this.#waiters.push(waiter)
+      else if (isStopped || this.#meter.balanceAt(nowMs) < 0) this.#waiters.push(waiter)
       else {
-        this.#balance -= waiter.bytes
+        this.#meter.take(waiter.bytes, nowMs)
         this.takenBytes += waiter.bytes
         waiter.resolve()
       }
     }
-    if (this.waiting === 0 || this.#bytesPerMs === 0) return
-    const waitMs = Math.ceil(-this.#balance / this.#bytesPerMs)
+    if (this.waiting === 0 || isStopped) return
+    const waitMs = Math.ceil(this.#meter.waitMsFor(0, nowMs))
     this.#timer = this.#timers.set(() => this.#serve(), waitMs)
-  }
-
-  #refill(): void {
-    const nowMs = this.#clock.monotonic()
-    const refilled = this.#balance + this.#bytesPerMs * Math.max(0, nowMs - this.#refilledMs)
-    this.#balance = Math.min(this.#bytesPerMs * burstMs, refilled)
-    this.#refilledMs = nowMs
   }
 }

@@ -1,4 +1,3 @@
-import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { findById, idsOf } from '../../core/lists.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
@@ -65,7 +64,7 @@ export class RepairRuns {
       .map((peer) => ({ ...peer, partitions: peer.partitions.filter(isWanted) }))
       .filter(({ partitions }) => partitions.length > 0)
     const run = new RepairRun({
-      id: id ?? toHex(random.bytes(idBytes)),
+      id: id ?? random.bytes(idBytes).toHex(),
       mode: request.mode,
       dryRun: request.dryRun,
       explanation: request.explain ? new RunExplanation(this.#options.partitionCount()) : null,

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, noBytes, toHex } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Plain } from '../../core/protobuf.ts'
 import type * as schema from '../../proto/gen/anneal/peer/v1/tombstones_pb.ts'
@@ -210,7 +210,7 @@ class WatermarkExchange {
   contentsOf(wanted: Uint8Array): Buffer {
     const writer = new ByteWriter(64)
     for (const id of decodeIds(wanted, wantedMax)) {
-      const vector = this.#options.watermarks.vectorNamed(toHex(encodeIds([id])))
+      const vector = this.#options.watermarks.vectorNamed(encodeIds([id]).toHex())
       if (vector !== null) writer.lengthPrefixed(encodeWatermark(vector))
       if (writer.length >= contentBytesMax) break
     }
@@ -300,7 +300,7 @@ function decodeNames(bytes: Uint8Array, partitions: number): (string | null)[] {
   const reader = new ByteReader(bytes)
   while (reader.remaining > 0) {
     const end = names.length + reader.varint()
-    const name = toHex(reader.bytes(nameBytes))
+    const name = reader.bytes(nameBytes).toHex()
     if (end > partitions) throw new DecodeError(`watermarks for more than ${partitions} partitions`)
     while (names.length < end) names.push(name === noName ? null : name)
   }

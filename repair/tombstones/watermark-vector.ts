@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, ownBytes, toHex } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { checkInput } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { vectorEntriesMax } from '../../core/limits.ts'
@@ -115,7 +115,7 @@ export function decodeWatermark(
 
 /** The 64-bit hash, in hex, by which messages refer to a watermark or a table. */
 export function nameOfContent(content: Uint8Array): string {
-  return toHex(hash64(content))
+  return hash64(content).toHex()
 }
 
 export const nameOfWatermark = memoize((vector: WatermarkVector) =>

@@ -1,4 +1,4 @@
-import { latin1Bytes, toHex } from '../../core/bytes.ts'
+import { latin1Bytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
@@ -51,7 +51,7 @@ export async function inspectKey(
   const writerOf: WriterOf = (actor) => {
     const incarnation = incarnationOf(actor)
     return (
-      replica.watermarks.reports.table.get(incarnation)?.member ?? toHex(latin1Bytes(incarnation))
+      replica.watermarks.reports.table.get(incarnation)?.member ?? latin1Bytes(incarnation).toHex()
     )
   }
   const inspect = async (node: string) => {
@@ -65,7 +65,7 @@ export async function inspectKey(
   const nodes =
     asked === 'local' ? [selfId] : [...ring.replicas(partition), ...ring.pending(partition)]
   return {
-    token: toHex(key.ringPosition),
+    token: key.ringPosition.toHex(),
     partition,
     leaf: leafOf(key.ringPosition, ring.partitions, leavesPerPartition),
     replicas: await Promise.all(nodes.map(inspect))
@@ -78,7 +78,7 @@ function describeRow(outcome: Outcome<'inspect'>, nowMs: number, writerOf: Write
   if (outcome.state !== 'ok') return { state: 'damaged' } as const
   try {
     const versions = decodeObject(outcome.object)
-    const digest = toHex(hashObject(versions))
+    const digest = hashObject(versions).toHex()
     return {
       state: 'ok',
       digest,

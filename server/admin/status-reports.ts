@@ -1,6 +1,5 @@
 /** Describes the cluster from what this node knows, without asking a peer. */
 
-import { toHex } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import { redact } from '../../core/redaction.ts'
 import type { Ring } from '../../ring/ring.ts'
@@ -38,7 +37,7 @@ function describeClientRing(
       ring.replicas(partition).flatMap((id) => indexes.get(id) ?? [])
     )
   }
-  return { version: toHex(hash64(Buffer.from(JSON.stringify(content)))), ...content }
+  return { version: hash64(Buffer.from(JSON.stringify(content))).toHex(), ...content }
 }
 
 /** Returns the body of `GET /admin/ring`. */

@@ -1,5 +1,4 @@
 import { assert } from '../../core/assert.ts'
-import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
 import { mapById } from '../../core/lists.ts'
 import { compareById } from '../../core/order.ts'
@@ -108,7 +107,7 @@ export class ClusterState {
 
   /** A hash of the metadata alone, as 32 hexadecimal digits. */
   get digest(): string {
-    return toHex(hash128(this.#encoded.value))
+    return hash128(this.#encoded.value).toHex()
   }
 
   /**
@@ -199,9 +198,7 @@ export class ClusterState {
   readonly regionOf = (id: string): string => this.member(id)?.region ?? unnamedRegion
 
   /** Whether the member is in another region. */
-  isFar(id: string): boolean {
-    return this.member(id)?.region !== this.self?.region
-  }
+  readonly isFar = (id: string): boolean => this.member(id)?.region !== this.self?.region
 
   /**
    * Whether this node does regular background work with the peer. In a large cluster, its *circle* has the replicas and the
@@ -289,7 +286,7 @@ export class ClusterState {
   separate(): void {
     const { id: original, members, layouts, staged } = this.#metadata
     assert(original !== null, 'only a member of a cluster separates from it')
-    const id = toHex(hash128(Buffer.from(`copy of ${original}`)))
+    const id = hash128(Buffer.from(`copy of ${original}`)).toHex()
     const unplaced = new Map(
       members.values().map((one) => [one.id, { ...one, peer: unknownAddress }])
     )

@@ -1,5 +1,4 @@
 import { assert } from '../../core/assert.ts'
-import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import { isDecidingQuorum, type TableQuorum } from '../../ring/table-quorums.ts'
@@ -185,7 +184,7 @@ export class BucketTransitions {
     work: (ballot: TransitionBallot) => Promise<void>
   ): Promise<void> {
     const { selfId: node, random } = this.#context
-    const nonce = toHex(random.bytes(nonceBytes))
+    const nonce = random.bytes(nonceBytes).toHex()
     this.#active.add(nonce)
     await work({ round, nonce, node }).finally(() => this.#active.delete(nonce))
   }

@@ -191,18 +191,14 @@ export class ConsistentKeys implements KeyService {
     request: RequestRecord,
     holdsLock: boolean
   ): Promise<ReadReply> {
-    const hold = this.#context.memory.partOf(request.memory)
-    try {
-      const digest = { objectHash: contentHash, bytes: size }
-      const own = await this.#reader.readOwnCopy(key, digest, hold, request.trace)
-      // An expired value keeps its hash when this node removes it.
-      if (!own?.every(isLargeValue))
-        return await this.#commands.run(key, reservedRead(0, holdsLock), request)
-      const reply = await this.#commands.run(key, comparingRead(contentHash, holdsLock), request)
-      return equalBytes(reply.result, sameResult) ? { ...reply, own } : reply
-    } finally {
-      hold.release()
-    }
+    using hold = this.#context.memory.partOf(request.memory)
+    const digest = { objectHash: contentHash, bytes: size }
+    const own = await this.#reader.readOwnCopy(key, digest, hold, request.trace)
+    // An expired value keeps its hash when this node removes it.
+    if (!own?.every(isLargeValue))
+      return await this.#commands.run(key, reservedRead(0, holdsLock), request)
+    const reply = await this.#commands.run(key, comparingRead(contentHash, holdsLock), request)
+    return equalBytes(reply.result, sameResult) ? { ...reply, own } : reply
   }
 
   /** Repeats a read whose value was withheld, once this node has room for it. Errors: also `overloaded`. */
@@ -215,20 +211,15 @@ export class ConsistentKeys implements KeyService {
     const { memory } = this.#context
     const deadline = request.deadline.allowing(transferMs(size))
     const { trace } = request
-    const hold = memory.partOf(request.memory)
-    try {
-      const reply = await readWithRoom(hold, size, {
-        reserve: async (bytes) =>
-          (await hold.reserve(bytes, deadline.leftMs)) && request.caller?.isConnected !== false,
-        read: (bytes) =>
-          this.#commands.run(key, reservedRead(bytes, holdsLock), { deadline, trace }),
-        withheldBytesOf: ({ result }) => withheldBytesOf(result)
-      })
-      if (reply === null || withheldBytesOf(reply.result) > 0) throw notApplied(outOfMemory(size))
-      return reply
-    } finally {
-      hold.release()
-    }
+    using hold = memory.partOf(request.memory)
+    const reply = await readWithRoom(hold, size, {
+      reserve: async (bytes) =>
+        (await hold.reserve(bytes, deadline.leftMs)) && request.caller?.isConnected !== false,
+      read: (bytes) => this.#commands.run(key, reservedRead(bytes, holdsLock), { deadline, trace }),
+      withheldBytesOf: ({ result }) => withheldBytesOf(result)
+    })
+    if (reply === null || withheldBytesOf(reply.result) > 0) throw notApplied(outOfMemory(size))
+    return reply
   }
 
   /** Runs a command that writes, unless its client has left. */

@@ -1,4 +1,3 @@
-import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
@@ -73,13 +72,9 @@ export abstract class QuorumKeys {
     listed: RowDigest,
     { memory, trace }: RequestOptions
   ): Promise<KeyReadResult | null> {
-    const hold = this.context.memory.partOf(memory)
-    try {
-      const versions = await this.#reads.reader.readOwnCopy(key, listed, hold, trace)
-      return versions && listedResultOf(versions)
-    } finally {
-      hold.release()
-    }
+    using hold = this.context.memory.partOf(memory)
+    const versions = await this.#reads.reader.readOwnCopy(key, listed, hold, trace)
+    return versions && listedResultOf(versions)
   }
 
   protected abstract viewOf(
@@ -230,7 +225,7 @@ export function etagOfAll(siblings: Versions): string {
   const [first] = siblings
   if (first === undefined) return ''
   if (siblings.length === 1) return etagOf(first)
-  return toHex(hash64(...siblings.map((version) => version.contentHash)))
+  return hash64(...siblings.map((version) => version.contentHash)).toHex()
 }
 
 /** Returns the context of a write. `seen` is null if the client has sent none. */

@@ -2,6 +2,7 @@ import type { AnnealError } from '../../core/errors.ts'
 import { sumOf } from '../../core/lists.ts'
 import { increaseCount } from '../../core/maps.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
+import { RateMeter } from '../../core/rate-meter.ts'
 
 export interface AuditedCaller {
   readonly address: string
@@ -9,15 +10,9 @@ export interface AuditedCaller {
   describe(): object
 }
 
-/** A rate limit for log lines: a burst, and then a number per second. */
-interface Rate {
-  readonly burst: number
-  readonly perSecond: number
-}
-
-const perToken: Rate = { burst: 300, perSecond: 1 }
-const perAddress: Rate = { burst: 100, perSecond: 1 }
-const allAddresses: Rate = { burst: 300, perSecond: 5 }
+/** The budgets of lines: a number per second, and a burst. */
+const perToken = (): RateMeter => new RateMeter(1, 300)
+const perAddress = (): RateMeter => new RateMeter(1, 100)
 const summaryMs = 10_000
 const summarySourcesMax = 16
 
@@ -30,8 +25,8 @@ export class AuditLog {
   readonly #log: Log
   readonly #clock: Clock
   readonly #timers: Timers
-  /** When each budget is full again (the generic cell rate algorithm). */
-  readonly #fullAtMs = new Map<string, number>()
+  readonly #budgets = new Map<string, RateMeter>()
+  readonly #allAddresses = new RateMeter(5, 300)
   readonly #leftOut = new Map<string, number>()
   #isSummaryDue = false
 
@@ -67,17 +62,15 @@ export class AuditLog {
   /** Takes a line from the client's budget, or counts it for the summary. */
   #mayLog({ address }: AuditedCaller, tokenName: string | null): boolean {
     const source = tokenName === null ? `address ${address}` : `token ${tokenName}`
-    const budgets: Record<string, Rate> =
-      tokenName === null ? { [source]: perAddress, all: allAddresses } : { [source]: perToken }
+    const own = this.#budgets.get(source) ?? (tokenName === null ? perAddress() : perToken())
+    const budgets = tokenName === null ? [own, this.#allAddresses] : [own]
     const nowMs = this.#clock.monotonic()
-    const debts = Object.entries(budgets).map(([name, { burst, perSecond }]) => {
-      const owedMs = Math.max(0, (this.#fullAtMs.get(name) ?? nowMs) - nowMs) + 1000 / perSecond
-      return { name, owedMs, fits: owedMs <= (burst * 1000) / perSecond }
-    })
     // The line is taken from all of the budgets, or from none.
-    const mayLog = debts.every(({ fits }) => fits)
-    if (mayLog) for (const { name, owedMs } of debts) this.#fullAtMs.set(name, nowMs + owedMs)
-    else {
+    const mayLog = budgets.every((budget) => budget.balanceAt(nowMs) >= 1)
+    if (mayLog) {
+      this.#budgets.set(source, own)
+      for (const budget of budgets) budget.take(1, nowMs)
+    } else {
       const hasRoom = this.#leftOut.has(source) || this.#leftOut.size < summarySourcesMax
       increaseCount(this.#leftOut, hasRoom ? source : 'others')
     }
@@ -90,7 +83,8 @@ export class AuditLog {
   summarize(): void {
     this.#isSummaryDue = false
     const nowMs = this.#clock.monotonic()
-    for (const [source, atMs] of this.#fullAtMs) if (atMs <= nowMs) this.#fullAtMs.delete(source)
+    for (const [source, budget] of this.#budgets)
+      if (budget.balanceAt(nowMs) === budget.savedMax) this.#budgets.delete(source)
     if (this.#leftOut.size === 0) return
     const sources = [...this.#leftOut].map(([source, count]) => ({ source, count }))
     const leftOut = sumOf(sources, ({ count }) => count)

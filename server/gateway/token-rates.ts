@@ -1,6 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { kibi } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
+import { RateMeter } from '../../core/rate-meter.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
 
 /** A script that has run for long counts as this many further requests. */
@@ -25,7 +26,7 @@ export function costOfKeys(keys: number): number {
 export class TokenRates {
   readonly #clock: Clock
   /** By rate and name. The limit on tokens bounds the map. */
-  readonly #balances = new Map<string, { requests: number; atMs: number }>()
+  readonly #meters = new Map<string, RateMeter>()
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -37,36 +38,28 @@ export class TokenRates {
    */
   take({ name, requestsPerSecond: rate }: Grant, count: number, paid: number): AnnealError | null {
     if (!rate) return null
-    const balance = this.#balanceOf(name, rate)
-    balance.requests = Math.min(rate, balance.requests + paid)
-    if (balance.requests >= 1) {
-      balance.requests -= count
+    const meter = this.#meterOf(name, rate)
+    const nowMs = this.#clock.monotonic()
+    meter.take(-paid, nowMs)
+    const retryAfter = Math.ceil(meter.waitMsFor(1, nowMs) / 1000)
+    if (retryAfter === 0) {
+      meter.take(count, nowMs)
       return null
     }
-    const retryAfter = Math.ceil((1 - balance.requests) / rate)
     const message = `the token ${name} is over its rate limit of ${rate} requests per second on this node, so nothing was read or stored: retry in ${retryAfter} s`
     return new AnnealError('rate_limited', message, { retryAfter, stored: false, applied: false })
   }
 
   /** Takes `count` requests from the token's balance, even if that is used up. */
   owe({ name, requestsPerSecond: rate }: Grant, count: number): void {
-    if (rate) this.#balanceOf(name, rate).requests -= count
+    if (rate) this.#meterOf(name, rate).take(count, this.#clock.monotonic())
   }
 
   isInDebt({ name, requestsPerSecond: rate }: Grant): boolean {
-    return rate ? this.#balanceOf(name, rate).requests < 0 : false
+    return rate ? this.#meterOf(name, rate).balanceAt(this.#clock.monotonic()) < 0 : false
   }
 
-  /** Returns the balance of a token, with all that it has earned up to now. */
-  #balanceOf(name: string | null, rate: number): { requests: number } {
-    const atMs = this.#clock.monotonic()
-    const balance = this.#balances.getOrInsertComputed(`${rate} ${name}`, () => ({
-      requests: rate,
-      atMs
-    }))
-    const earned = (rate * (atMs - balance.atMs)) / 1000
-    balance.requests = Math.min(rate, balance.requests + earned)
-    balance.atMs = atMs
-    return balance
+  #meterOf(name: string | null, rate: number): RateMeter {
+    return this.#meters.getOrInsertComputed(`${rate} ${name}`, () => new RateMeter(rate, rate))
   }
 }

@@ -1,5 +1,4 @@
 import { assert } from '../../core/assert.ts'
-import { toHex } from '../../core/bytes.ts'
 import { formatChangeSteps } from '../../core/change-steps.ts'
 import { sumOf } from '../../core/lists.ts'
 import { type Layout, layoutStates } from '../../ring/layout.ts'
@@ -134,7 +133,7 @@ export class ChangeDriver {
   /** Announces a layout and returns its number. Errors: those of `announce`. */
   announce(proposal: Proposal): number {
     const { selfId, cluster, random } = this.#options
-    const id = `${selfId}/${toHex(random.bytes(layoutIdBytes))}`
+    const id = `${selfId}/${random.bytes(layoutIdBytes).toHex()}`
     cluster.merge(announce(cluster.metadata, cluster.ring, proposal, { id, nowMs: this.#nowMs }))
     const newest = cluster.newestLayout
     assert(newest !== undefined, 'a node that has announced a layout knows one')

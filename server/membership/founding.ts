@@ -1,5 +1,4 @@
 import { assert } from '../../core/assert.ts'
-import { toHex } from '../../core/bytes.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
 import { idsOf, mapById } from '../../core/lists.ts'
 import type { TimerHandle } from '../../core/ports.ts'
@@ -225,7 +224,7 @@ export class Founding {
     try {
       await Promise.all(met.slice(1).map(({ id }) => this.#ask(id, met, origin, agreeTimeoutMs)))
       this.#checkEmpty()
-      const id = toHex(random.bytes(clusterIdBytes))
+      const id = random.bytes(clusterIdBytes).toHex()
       const metadata = {
         ...cluster.metadata,
         id,

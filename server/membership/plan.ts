@@ -1,5 +1,4 @@
 import { assert } from '../../core/assert.ts'
-import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
 import { idsOf, mapById, splitBy, sum, sumOf } from '../../core/lists.ts'
 import { sortedByKey } from '../../core/order.ts'
@@ -139,7 +138,7 @@ function membersWithTwins({ replicas }: Placement): Set<string> {
 function digestOf(base: string, proposal: Proposal, warnings: readonly string[]): string {
   const { members, replicas, steps, dead } = proposal
   const shown = JSON.stringify([base, steps, dead, members, replicas, warnings.map(gistOf)])
-  return toHex(hash128(Buffer.from(shown)))
+  return hash128(Buffer.from(shown)).toHex()
 }
 
 /** Splits the dangers of the planned layout into those that the change adds, and the notes, which need no force. */

@@ -17,7 +17,7 @@ import { SliceWorker, type SliceWorkerOptions } from '../../backup/read/slice-wo
 import { type BackupTimes, Schedule } from '../../backup/schedule.ts'
 import { ScheduledBackup } from '../../backup/scheduled-backup.ts'
 import { backupFailed } from '../../backup/target/target.ts'
-import { noBytes, toHex } from '../../core/bytes.ts'
+import { noBytes } from '../../core/bytes.ts'
 import { AnnealError, notReady } from '../../core/errors.ts'
 import { findById, idsOf } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
@@ -189,7 +189,7 @@ function jobPartsOf(needs: BackupNeeds, leaves: LeafSource): SliceWorkerOptions 
         foreground.hasOwnClients ? budget.routine.giveWay(sinceMs) : sinceMs,
       take: (bytes, signal) => budget.take(bytes, selfId, () => !signal.aborted)
     },
-    envelope: new Envelope(toHex(keys.restoreKey), (length) => random.bytes(length)),
+    envelope: new Envelope(keys.restoreKey.toHex(), (length) => random.bytes(length)),
     ports: { clock, timers, random, openTarget }
   }
 }

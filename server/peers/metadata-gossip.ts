@@ -1,4 +1,4 @@
-import { equalBytes, noBytes, toHex } from '../../core/bytes.ts'
+import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError, notReady } from '../../core/errors.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { type EncodedRecord, isMetadata } from '../cluster/table/records.ts'
@@ -68,7 +68,7 @@ export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, dig
   const awaitsAdmission = cluster.absentees.has(remote.small.peer?.nodeId ?? '')
   if (!isCurrent || awaitsAdmission) gossip(cluster, remote)
   else if (!equalBytes(digest, cluster.heartbeatDigest)) {
-    const digests = `${toHex(digest)} ${toHex(cluster.heartbeatDigest)}`
+    const digests = `${digest.toHex()} ${cluster.heartbeatDigest.toHex()}`
     if (digests !== remote.gossipedDigests) gossip(cluster, remote, undefined, digests)
   }
 }

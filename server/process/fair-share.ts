@@ -338,6 +338,10 @@ export class Hold {
     this.resize(0)
   }
 
+  [Symbol.dispose](): void {
+    this.release()
+  }
+
   /** Marks the hold as waiting for its client or a slow peer from now on, so that it can be evicted. */
   waitForClient(onEvicted: () => void): void {
     this.#onEvicted = onEvicted

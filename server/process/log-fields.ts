@@ -3,7 +3,6 @@
  * escapes. Credentials are redacted.
  */
 
-import { toHex } from '../../core/bytes.ts'
 import { redact, redacted } from '../../core/redaction.ts'
 
 const logStringCharsMax = 512
@@ -81,7 +80,7 @@ function boundedObject(value: object, depth: number): unknown {
 }
 
 function boundedBytes(bytes: Uint8Array): string {
-  const hex = toHex(bytes.subarray(0, logStringCharsMax / 2))
+  const hex = bytes.subarray(0, logStringCharsMax / 2).toHex()
   return bytes.length <= logStringCharsMax / 2 ? hex : `${hex}… (${bytes.length} bytes)`
 }
 

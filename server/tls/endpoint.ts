@@ -4,6 +4,7 @@ import { isIP, type Socket } from 'node:net'
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
 import { codeOf } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
+import { RateMeter } from '../../core/rate-meter.ts'
 import type { TlsListener } from '../config/tls-settings.ts'
 import { describeShown } from './certificate-path.ts'
 import type { CredentialFiles } from './credential-files.ts'
@@ -262,17 +263,14 @@ const pacedAddressesMax = 4096
  * Spaces out the handshakes of each address, because a handshake costs this node far more than it costs an attacker.
  */
 export class HandshakePacer {
-  /** The time of the latest handshake that was granted to each address. */
-  readonly #lastMs = new Map<string, number>()
+  readonly #meters = new Map<string, RateMeter>()
 
   /** Returns how long the handshake must wait, or null if that is longer than `waitMsMax`. */
   reserve(address: string, nowMs: number, waitMsMax: number): number | null {
-    const gapMs = 1000 / handshakesPerSecond
-    const earliestMs = nowMs - handshakeBurst * gapMs
-    const atMs = Math.max(this.#lastMs.get(address) ?? earliestMs, earliestMs) + gapMs
-    if (atMs > nowMs + waitMsMax) return null
-    if (this.#lastMs.size >= pacedAddressesMax) this.#lastMs.clear()
-    this.#lastMs.set(address, atMs)
-    return Math.max(0, atMs - nowMs)
+    const meter = this.#meters.get(address) ?? new RateMeter(handshakesPerSecond, handshakeBurst)
+    if (meter.waitMsFor(1, nowMs) > waitMsMax) return null
+    if (this.#meters.size >= pacedAddressesMax) this.#meters.clear()
+    this.#meters.set(address, meter)
+    return meter.take(1, nowMs)
   }
 }

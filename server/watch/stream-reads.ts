@@ -1,4 +1,3 @@
-import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { inlineValueBytesMax } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
@@ -63,7 +62,7 @@ export class StreamReads {
     listed: ListedRow['digest']
   ): Promise<StableView> {
     // The result for a listed row may be older than a notice, so only streams with the same row share it.
-    const name = `${quorum} ${listed === null ? '' : toHex(listed.objectHash)} ${key.id}`
+    const name = `${quorum} ${listed === null ? '' : listed.objectHash.toHex()} ${key.id}`
     await this.#parts.subscriptions.turns.take(name)
     const result = await this.#reads.run(name, () =>
       this.#parts.data.getStable(key, { r: watchQuorum, sloppy: quorum === 'sloppy', listed })

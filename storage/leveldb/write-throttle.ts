@@ -1,6 +1,7 @@
 import { mebi } from '../../core/limits.ts'
 import { sumOf } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
+import { RateMeter } from '../../core/rate-meter.ts'
 import { createSleeper, type Sleeper } from '../../core/waiting.ts'
 import {
   bytesInTables,
@@ -67,10 +68,9 @@ export class WriteThrottle implements Throttle {
   readonly #room: ThrottleOptions['room']
   readonly #rate: RateSampler
   readonly #flush: FlushGate
-  /** The time up to which earlier batches have used the allowance. */
-  #usedUntilMs = -Infinity
-  /** The time up to which background writers have used their share. */
-  #backgroundUntilMs = -Infinity
+  /** The rate keeps changing, so these two meter the milliseconds that the batches and the background writers take at it. */
+  readonly #allowance = new RateMeter(1000, burstMs)
+  readonly #backgroundAllowance = new RateMeter(1000, backgroundBurstMs)
   /** The throttle counts as slowing up to this time, because it has held a batch back. */
   #slowsUntilMs = -Infinity
   /** When the running batch was handed to the disk, or null if none is running. */
@@ -115,12 +115,11 @@ export class WriteThrottle implements Throttle {
   admitBackground(bytes: number): boolean {
     if (!this.isSlowing) return true
     const nowMs = this.#clock.monotonic()
-    if (nowMs < this.#backgroundUntilMs) return false
-    const fromMs = Math.max(this.#backgroundUntilMs, nowMs - backgroundBurstMs)
+    if (this.#backgroundAllowance.balanceAt(nowMs) < 0) return false
     const bytesPerWait = this.pendingBytesMax * backgroundShare
     // While writes are refused, the share is empty, and any size takes the longest wait.
     const takesMs = bytesPerWait === 0 ? Infinity : (waitMsMax * bytes) / bytesPerWait
-    this.#backgroundUntilMs = Math.min(fromMs + takesMs, nowMs + waitMsMax)
+    this.#backgroundAllowance.take(takesMs, nowMs, waitMsMax)
     return true
   }
 
@@ -144,7 +143,7 @@ export class WriteThrottle implements Throttle {
     const delayMs = this.#takeAllowance(bytes)
     if (delayMs < 1) return this.#write(operations)
     this.delayedMs += delayMs
-    this.#slowsUntilMs = this.#usedUntilMs + burstMs
+    this.#slowsUntilMs = this.#clock.monotonic() + delayMs + burstMs
     return this.#sleep(delayMs).then(() => this.#write(operations))
   }
 
@@ -155,9 +154,8 @@ export class WriteThrottle implements Throttle {
     // At a rate of 0 the store refuses new writes. Those that it has accepted, and the node's own records, still fit into the
     // write buffer.
     if (bytesPerMs === 0) return 0
-    const fromMs = Math.max(this.#usedUntilMs, nowMs - burstMs)
-    this.#usedUntilMs = Math.min(fromMs + bytes / bytesPerMs, nowMs + waitMsMax)
-    return bytesPerMs === Infinity ? 0 : this.#usedUntilMs - nowMs
+    const delayMs = this.#allowance.take(bytes / bytesPerMs, nowMs, waitMsMax)
+    return bytesPerMs === Infinity ? 0 : delayMs
   }
 
   /** Holds a batch back for a flush. Background writers give way during that time. */

@@ -1,4 +1,3 @@
-import { toHex } from '../../core/bytes.ts'
 import { allPartitions } from '../../ring/ring.ts'
 import type { MerkleTrees } from './merkle-trees.ts'
 import type { TreeKeeper } from './tree-keeper.ts'
@@ -39,7 +38,7 @@ export async function treesReport(
     reports.push({
       partition,
       keys: trees.keysIn(partition),
-      root: toHex(trees.root(partition)),
+      root: trees.root(partition).toHex(),
       ...(verify && { verified: leaves.length === 0 }),
       ...(leaves.length > 0 && { leaves })
     })

@@ -1,4 +1,3 @@
-import { toHex } from '../../core/bytes.ts'
 import { keyText } from '../../core/key-text.ts'
 import type { DamageList } from './damage.ts'
 import type { ObjectKey, RowRange } from './keys.ts'
@@ -45,13 +44,16 @@ export function respondToDamage(
       distrust(key)
     },
     onSystemRowDamage(rowKey: Buffer, reason: string): void {
-      const fields = { kind: rowKey.toString('latin1', 0, 1), rowKeys: [toHex(rowKey)], reason }
+      const fields = { kind: rowKey.toString('latin1', 0, 1), rowKeys: [rowKey.toHex()], reason }
       log.error(fields, 'a system row is damaged and counts as missing')
       events.onSystemRowDamage(rowKey, reason)
       store.noteLoss(`damaged row: ${reason}`)
     },
     onMalformed(keys: readonly Buffer[], range: RowRange): void {
-      const fields = { rowKeys: keys.slice(0, keysLoggedMax).map(toHex), count: keys.length }
+      const fields = {
+        rowKeys: keys.slice(0, keysLoggedMax).map((key) => key.toHex()),
+        count: keys.length
+      }
       log.error(fields, 'keys in the database are damaged; fetching their rows from other replicas')
       void store.changeSystemRows(deletionsOf(keys))
       events.onUnreadable(range)
@@ -59,10 +61,10 @@ export function respondToDamage(
     },
     onUnreadable(range: RowRange, reason: string): void {
       trees.noteUnreadable(range)
-      const from = toHex(range.from)
+      const from = range.from.toHex()
       if (unreadable.has(from) || unreadable.size >= unreadablePlacesMax) return
       unreadable.add(from)
-      const fields = { rowKeys: [from, toHex(range.to)], reason }
+      const fields = { rowKeys: [from, range.to.toHex()], reason }
       log.error(fields, 'part of the database cannot be read; fetching it from other replicas')
       events.onUnreadable(range)
       store.noteLoss(`unreadable rows: ${reason}`)

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, toHex } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { checkInput } from '../../core/errors.ts'
 import { hash128 } from '../../core/hash.ts'
 import { encodeDots } from '../versions/dots-codec.ts'
@@ -31,7 +31,7 @@ export interface Quarantined {
 export type ToQuarantine = Omit<Quarantined, 'id'>
 
 function quarantineId(key: ObjectKey, dot: Dot): string {
-  return toHex(hash128(key.row, encodeDots([dot])))
+  return hash128(key.row, encodeDots([dot])).toHex()
 }
 
 /** Stores the quarantined versions, and never evicts one. If a version does not fit, ingest refuses it and the sender retries. */
@@ -58,7 +58,7 @@ export class QuarantineStore {
   /** Reads the sizes of all entries. Nothing fits until then. */
   async load(): Promise<void> {
     for await (const { key, content } of this.#store.systemRowsIn(allEntries)) {
-      const id = toHex(key.subarray(1))
+      const id = key.subarray(1).toHex()
       this.#count(id, content?.length ?? 0)
       if (content === null) this.#dropDamaged(id)
     }
@@ -101,7 +101,7 @@ export class QuarantineStore {
     const from = idPattern.test(after) ? rowAfter(rowKeyOf(after)) : allEntries.from
     const rows = this.#store.systemRowsIn({ ...allEntries, from }, { limit })
     for await (const { key, content } of rows) {
-      const id = toHex(key.subarray(1))
+      const id = key.subarray(1).toHex()
       const entry = content && decodeEntry(id, content)
       if (entry === null) this.#dropDamaged(id)
       else if (isWanted(entry))

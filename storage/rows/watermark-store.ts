@@ -1,4 +1,4 @@
-import { latin1Bytes, latin1Of, toHex } from '../../core/bytes.ts'
+import { latin1Bytes, latin1Of } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import { kindRange } from './keys.ts'
 import type { Store } from './store.ts'
@@ -62,11 +62,11 @@ export class WatermarkStore {
       }
       const kind = key.toString('latin1', 0, 2)
       if (kind === 'ka') archives.push(row)
-      if (kind === 'kc') contents.set(toHex(key.subarray(2)), row)
+      if (kind === 'kc') contents.set(key.subarray(2).toHex(), row)
       if (kind !== 'kl') continue
       const list = key.toString('latin1', 2, key.length - 3)
       const first = key.readUInt16BE(key.length - 2) * chunkPartitions
-      const names = toHex(row).match(/.{16}/g) ?? []
+      const names = row.toHex().match(/.{16}/g) ?? []
       this.#chunks.set(latin1Of(key), names)
       for (const [i, name] of names.entries()) {
         const content = contents.get(name)
@@ -74,7 +74,7 @@ export class WatermarkStore {
       }
     }
     for (const name of contents.keys()) this.#contents.add(name)
-    for (const archive of archives) this.#archives.add(toHex(hash64(archive)))
+    for (const archive of archives) this.#archives.add(hash64(archive).toHex())
     return { table: await this.#store.fetchSystemRow(tableKey), archives, entries }
   }
 
@@ -83,7 +83,7 @@ export class WatermarkStore {
   }
 
   saveArchive(content: Buffer): void {
-    const name = toHex(hash64(content))
+    const name = hash64(content).toHex()
     if (!this.#archives.has(name)) this.#write([{ type: 'put', key: keyOf('ka', name), content }])
   }
 
@@ -94,7 +94,7 @@ export class WatermarkStore {
     const hashed = new Map<Buffer | null, string>([[null, noName]])
     for (const { content } of changes) {
       if (content === null || hashed.has(content)) continue
-      const name = toHex(hash64(content))
+      const name = hash64(content).toHex()
       hashed.set(content, name)
       if (!this.#contents.has(name)) rows.push({ type: 'put', key: keyOf('kc', name), content })
       this.#contents.add(name)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import * as fc from 'fast-check'
-import { ByteReader, ByteWriter, compareBytes, equalBytes, toHex } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, compareBytes, equalBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { lawRuns } from './law-runs.ts'
 
@@ -50,7 +50,7 @@ describe('varint', () => {
 
   test('one number has one encoding', () => {
     for (const padded of [Buffer.of(0x80, 0x00), Buffer.of(0xff, 0x80, 0x00)]) {
-      assert.throws(() => new ByteReader(padded).varint(), DecodeError, toHex(padded))
+      assert.throws(() => new ByteReader(padded).varint(), DecodeError, padded.toHex())
     }
   })
 })

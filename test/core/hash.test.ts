@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { blake3 } from '@noble/hashes/blake3.js'
 import * as fc from 'fast-check'
-import { toHex } from '../../core/bytes.ts'
 import { checksum64, createHasher, digestBytes, hash64, hash128 } from '../../core/hash.ts'
 import { lawRuns } from './law-runs.ts'
 
@@ -19,8 +18,8 @@ test('the digest of parts is BLAKE3 of their concatenation', async () => {
   await fc.assert(
     fc.property(parts, (given) => {
       const whole = Buffer.concat(given)
-      assert.equal(toHex(hash128(...given)), toHex(blake3(whole, { dkLen: digestBytes })))
-      assert.equal(toHex(hash64(...given)), toHex(blake3(whole, { dkLen: 8 })))
+      assert.equal(hash128(...given).toHex(), blake3(whole, { dkLen: digestBytes }).toHex())
+      assert.equal(hash64(...given).toHex(), blake3(whole, { dkLen: 8 }).toHex())
     }),
     lawRuns(200)
   )
@@ -30,8 +29,8 @@ test('parts at the buffer boundaries hash like their concatenation', () => {
   const short = Buffer.alloc(384, 'short')
   for (const length of [1279, 1280, 1281, 15_999, 16_000, 16_001]) {
     const long = Buffer.alloc(length, 'long')
-    const expected = toHex(blake3(Buffer.concat([short, long, short]), { dkLen: digestBytes }))
-    assert.equal(toHex(hash128(short, long, short)), expected)
+    const expected = blake3(Buffer.concat([short, long, short]), { dkLen: digestBytes }).toHex()
+    assert.equal(hash128(short, long, short).toHex(), expected)
   }
 })
 
@@ -44,7 +43,7 @@ test('a keyed digest is keyed BLAKE3', async () => {
       async (key, length, given) => {
         const hasher = await createHasher(length, key)
         const expected = blake3(Buffer.concat(given), { dkLen: length, key })
-        assert.equal(toHex(hasher(...given)), toHex(expected))
+        assert.equal(hasher(...given).toHex(), expected.toHex())
       }
     ),
     lawRuns(100)
@@ -53,12 +52,12 @@ test('a keyed digest is keyed BLAKE3', async () => {
 
 test('a later digest does not overwrite an earlier one', () => {
   const first = hash128(Buffer.from('one'))
-  const before = toHex(first)
+  const before = first.toHex()
   hash128(Buffer.from('two'))
-  assert.equal(toHex(first), before)
+  assert.equal(first.toHex(), before)
 })
 
 test('a checksum is XXH3', () => {
-  assert.equal(toHex(checksum64()), '2d06800538d394c2')
-  assert.equal(toHex(checksum64(Buffer.from('a'), Buffer.from('bc'))), '78af5f94892f3950')
+  assert.equal(checksum64().toHex(), '2d06800538d394c2')
+  assert.equal(checksum64(Buffer.from('a'), Buffer.from('bc')).toHex(), '78af5f94892f3950')
 })

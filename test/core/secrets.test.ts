@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
 import { deriveKeys } from '../../core/secrets.ts'
 
@@ -8,7 +7,7 @@ const message = Buffer.from('the same message')
 
 async function digestsOf(clusterName: string, secret: string): Promise<string[]> {
   const { handshake, context, tree } = await deriveKeys(clusterName, secret)
-  return [handshake, context, tree].map((hasher) => toHex(hasher(message).subarray(0, 16)))
+  return [handshake, context, tree].map((hasher) => hasher(message).subarray(0, 16).toHex())
 }
 
 test('keys differ by purpose, by the name of the cluster and by its secret', async () => {
@@ -27,6 +26,6 @@ test('the same secret gives the same keys', async () => {
 
 test('without a secret the digests are still keyed, by the name of the cluster', async () => {
   const digests = await digestsOf('anneal', '')
-  assert.ok(!digests.includes(toHex(hash128(message))))
+  assert.ok(!digests.includes(hash128(message).toHex()))
   assert.notDeepEqual(digests, await digestsOf('else', ''))
 })

@@ -91,7 +91,7 @@ test("the README's link to a put leads to its four steps, in the first function 
   const [, path = ''] =
     /\[a put\]\((.+?)\)/.exec(readFileSync(join(root, 'README.md'), 'utf8')) ?? []
   const [first = ''] = /function .*?\n}\n/s.exec(readFileSync(join(root, path), 'utf8')) ?? []
-  assert.match(first, /routeOf\(.*stageWrite\(.*new WriteReplication\(.*\.result/s)
+  assert.match(first, /routeOf\(.*stageWrite\(.*new WriteReplication\(.*outcome/s)
 })
 
 test('the check finds pages', () => {

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { toHex } from '../../core/bytes.ts'
 import { rowsReadByBoth } from '../../repair/anti-entropy/session-outcome.ts'
 import { pairReports, summarizePairs } from '../../server/admin/repair-report.ts'
 import type { Node } from '../../server/node/node.ts'
@@ -41,7 +40,7 @@ function rootsOf(cluster: SimCluster): string[] {
   return cluster.nodes.map(({ node }) => {
     const { trees, isReplica } = node as Node
     return partitionsHeld({ trees, isReplica })
-      .map((partition) => toHex(trees.root(partition)))
+      .map((partition) => trees.root(partition).toHex())
       .join()
   })
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import * as fc from 'fast-check'
-import { ByteWriter, toHex } from '../../core/bytes.ts'
+import { ByteWriter } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import { leafOf, partitionOf, ringPositionOf } from '../../ring/ring-position.ts'
 
@@ -15,36 +15,36 @@ describe('ring position', () => {
     await fc.assert(
       fc.property(names, names, (bucket, key) => {
         const bytes = new ByteWriter().lengthPrefixed(bucket).lengthPrefixed(key).finish()
-        assert.equal(toHex(ringPositionOf(bucket, key)), toHex(hash64(bytes)))
+        assert.equal(ringPositionOf(bucket, key).toHex(), hash64(bytes).toHex())
       })
     )
   })
 
   it('stays the same from release to release, since rows are filed under it', () => {
     assert.equal(
-      toHex(ringPositionOf(Buffer.from('users'), Buffer.from('alice'))),
+      ringPositionOf(Buffer.from('users'), Buffer.from('alice')).toHex(),
       '7f6fe18a6a1c52bb'
     )
   })
 
   it('differs for pairs of bucket and key with the same concatenation', () => {
     const ringPosition = (bucket: string, key: string): string =>
-      toHex(ringPositionOf(Buffer.from(bucket), Buffer.from(key)))
+      ringPositionOf(Buffer.from(bucket), Buffer.from(key)).toHex()
     assert.notEqual(ringPosition('ab', 'c'), ringPosition('a', 'bc'))
     assert.notEqual(ringPosition('ab', ''), ringPosition('', 'ab'))
   })
 
   it('is not changed by the next one being computed', () => {
     const first = ringPositionOf(Buffer.from('a'), Buffer.from('1'))
-    const before = toHex(first)
+    const before = first.toHex()
     ringPositionOf(Buffer.from('b'), Buffer.from('2'))
-    assert.equal(toHex(first), before)
+    assert.equal(first.toHex(), before)
   })
 
   it('gives its top bits to the partition and the next ones to the leaf', async () => {
     await fc.assert(
       fc.property(positions, powers, powers, (ringPosition, partitions, leaves) => {
-        const bits = BigInt(`0x${toHex(ringPosition)}`)
+        const bits = BigInt(`0x${ringPosition.toHex()}`)
         const partitionBits = BigInt(Math.log2(partitions))
         const leafBits = BigInt(Math.log2(leaves))
         assert.equal(partitionOf(ringPosition, partitions), Number(bits >> (64n - partitionBits)))

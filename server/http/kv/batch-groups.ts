@@ -12,8 +12,12 @@ export type OperationGroup = readonly [BatchOperation, ...BatchOperation[]]
 /** Up to this many patches of one document are written one by one, so that each result shows the effect of its own patch. */
 const separatePatchesMax = 100
 
-interface OpenGroup {
+export interface PlannedGroup {
   readonly members: [BatchOperation, ...BatchOperation[]]
+  /** The previous group on the same key, which must end first. */
+  readonly after: PlannedGroup | undefined
+  /** Resolves when the group has ended. Null until it starts. */
+  running: Promise<void> | null
   /** The number of operations on the document in all its patches. */
   changes: number
 }
@@ -26,9 +30,9 @@ export function idOfKey({ bucket, key }: BatchOperation): string {
 export function groupOperations(
   operations: readonly BatchOperation[],
   typeOf: (bucket: string) => BucketType
-): OperationGroup[] {
-  const groups: OperationGroup[] = []
-  const lastByKey = new Map<string, OpenGroup>()
+): PlannedGroup[] {
+  const groups: PlannedGroup[] = []
+  const lastByKey = new Map<string, PlannedGroup>()
   const patches = new Map<string, number>()
   for (const one of operations) if (one.op === 'patch') increaseCount(patches, idOfKey(one))
   for (const operation of operations) {
@@ -39,9 +43,10 @@ export function groupOperations(
       last.members.push(operation)
       last.changes += changesOf(operation).length
     } else {
-      const group: OpenGroup = { members: [operation], changes: changesOf(operation).length }
+      const changes = changesOf(operation).length
+      const group: PlannedGroup = { members: [operation], after: last, running: null, changes }
       lastByKey.set(id, group)
-      groups.push(group.members)
+      groups.push(group)
     }
   }
   return groups
@@ -55,7 +60,11 @@ export function joinedPatch(patches: OperationGroup): BatchOperation {
   return { ...first, ops: patches.flatMap(changesOf), ttl }
 }
 
-function mayJoin({ members, changes }: OpenGroup, next: BatchOperation, type: BucketType): boolean {
+function mayJoin(
+  { members, changes }: PlannedGroup,
+  next: BatchOperation,
+  type: BucketType
+): boolean {
   const [first] = members
   if (type === 'crdt') {
     const fits = changes + changesOf(next).length <= patchOperationsMax

@@ -10,7 +10,7 @@ import { patchRequestOf } from '../kv/patch-request.ts'
 import { putRequestOf } from '../kv/put-request.ts'
 import { type DataQuery, optionsOf, writeRequestOf } from '../kv/request-options.ts'
 import { sendCommandError, sendError } from '../problem.ts'
-import { type HttpResponse, sendResponse } from '../response.ts'
+import { sendResponse } from '../response.ts'
 import {
   deleteSchema,
   getSchema,
@@ -39,8 +39,7 @@ type KeyWriter = (
 export function registerKeyRoutes(app: App, keys: KeysApi, watches: WatchesApi): void {
   const keyRouteOptions = keyRouteOptionsOf(keys)
 
-  const get = async (request: KeyRequest, reply: FastifyReply) =>
-    sendResponse(reply, await readKey(keys, watches, request))
+  const get = (request: KeyRequest, reply: FastifyReply) => sendKey(keys, watches, request, reply)
   app.get(keyPath, { ...keyRouteOptions, schema: getSchema, exposeHeadRoute: false }, get)
   // The HEAD route that Fastify derives would add `Content-Length: 0` to a 304.
   const config = { ...keyRouteOptions.config, swagger: { exposeHeadRoute: true } }
@@ -101,11 +100,12 @@ function mayBeConsistent(keys: KeysApi, { grant, method, params }: FastifyReques
 }
 
 /** Reads a key. A get with `wait` waits until the key has another ETag or no value; with `*`, until it has a value. */
-async function readKey(
+async function sendKey(
   keys: KeysApi,
   watches: WatchesApi,
-  { call, params, query }: KeyRequest
-): Promise<HttpResponse> {
+  { call, params, query }: KeyRequest,
+  reply: FastifyReply
+): Promise<void> {
   const ifNoneMatch = call.request.headers['if-none-match']
   const waits = query.wait !== undefined && ifNoneMatch !== undefined
   if (waits) call.ticket.expectWait()
@@ -114,7 +114,7 @@ async function readKey(
   const options = optionsOf(call, query)
   if (!waits) {
     const view = await keys.get(params.bucket, params.key, options)
-    return readResponse(call, view, query.sibling, ifNoneMatch)
+    return sendResponse(reply, readResponse(call, view, query.sibling, ifNoneMatch))
   }
   const waitMs = (query.wait ?? 0) * 1000
   const awaitsValue = ifNoneMatch.trim() === '*'
@@ -129,6 +129,6 @@ async function readKey(
       state === 'found' ? awaitsValue || !listsEtag(ifNoneMatch, etag) : !awaitsValue,
     client: call
   })
-  if (hasTimedOut) return unchangedResponse(view)
-  return readResponse(call, view, query.sibling, undefined)
+  if (hasTimedOut) sendResponse(reply, unchangedResponse(view))
+  else sendResponse(reply, readResponse(call, view, query.sibling, undefined))
 }

@@ -1,5 +1,4 @@
 import { Type } from 'typebox'
-import { toHex } from '../../../core/bytes.ts'
 import { hash128 } from '../../../core/hash.ts'
 import { anyText, jsonResponse, text } from '../../../core/schema-parts.ts'
 import type { RepairApi, RunReport } from '../../api/repair-api.ts'
@@ -66,7 +65,9 @@ function registerRequestedRepairs(app: App, http: HttpContext, repair: RepairApi
   const { host } = http
   const { nodeId, config, random } = http.environment
   const partIdOf = (id: string) =>
-    toHex(hash128(Buffer.from(`${id} ${nodeId}`)).subarray(0, idBytes))
+    hash128(Buffer.from(`${id} ${nodeId}`))
+      .subarray(0, idBytes)
+      .toHex()
   /** Returns the id under which this process knows the repair or its part of it. */
   const ownIdOf = (id: string) => repair.runIds().find((own) => own === id || own === partIdOf(id))
 
@@ -106,7 +107,7 @@ function registerRequestedRepairs(app: App, http: HttpContext, repair: RepairApi
     const run = { mode, dryRun, explain, partitions }
     reply.code(202)
     if (!host.isShared(request.raw)) return { id: repair.startRun(run) }
-    const id = toHex(random.bytes(idBytes))
+    const id = random.bytes(idBytes).toHex()
     await startParts(request.raw, { run, id })
     return { id }
   })

@@ -1,4 +1,4 @@
-import { asBuffer, toHex } from '../../../core/bytes.ts'
+import { asBuffer } from '../../../core/bytes.ts'
 import { AnnealError, badBody } from '../../../core/errors.ts'
 import { isoTime, optionalIsoTime } from '../../../core/wording.ts'
 import type { NodeEnvironment } from '../../api/environment.ts'
@@ -46,7 +46,7 @@ export function registerTokenRoutes(
     checkNewToken(request.grant, name, buckets)
     tokens.checkMember()
     await request.call.ticket.stillWanted()
-    const id = toHex(random.bytes(idBytes))
+    const id = random.bytes(idBytes).toHex()
     const token = `${id}.${asBuffer(random.bytes(secretBytes)).toString('base64url')}`
     const createdAtMs = Math.floor(clock.now())
     const wantedMs = expiresInSeconds ? createdAtMs + expiresInSeconds * 1000 : 0

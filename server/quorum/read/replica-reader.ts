@@ -24,10 +24,8 @@ import type { Question, ReadAnswer, VersionsAnswer } from './quorum-read.ts'
 export interface NodeRead extends Pick<Question, 'node' | 'source'> {
   readonly key: ObjectKey
   readonly deadline: RequestDeadline
-  /** A copy that the coordinator has. A peer with an equal one answers "same" and sends no object. */
-  readonly own: VersionsAnswer | null
-  /** The hash of the coordinator's row while its values are still being loaded, or null. It serves in the place of `own`. */
-  readonly ownHash: Uint8Array | null
+  /** A copy that the coordinator has or is loading. A peer with an equal one answers "same" and sends no object. */
+  readonly own: VersionsAnswer | LoadingCopy | null
   /** The memory that the coordinator has reserved for a large object, or 0. */
   readonly reservedBytes: number
   readonly trace: Trace | undefined
@@ -38,10 +36,10 @@ type LocalRead = Pick<NodeRead, 'key' | 'source' | 'reservedBytes' | 'trace'>
 /** `withheld`: the node's object is large, and exceeds the reservation. */
 export type NodeAnswer = ReadAnswer | { readonly kind: 'withheld'; readonly bytes: number }
 
-/** The peer's row has `NodeRead.ownHash`. */
-export interface SameAnswer {
-  readonly kind: 'same'
-  readonly mayLackWrites: boolean
+/** The coordinator's row, while its values are being loaded. */
+export interface LoadingCopy {
+  readonly objectHash: Uint8Array
+  readonly loaded: Promise<NodeAnswer | typeof tooLate>
 }
 
 /** Identifies a row whose values are not at hand. */
@@ -107,8 +105,7 @@ export class ReplicaReader {
     const read = this.readHere({ key, source: 'row', reservedBytes: bytes, trace })
     const answer =
       read instanceof Promise ? await withTimeLimit(deadlines, ownCopyMsMax, read) : read
-    if (answer === tooLate || answer.kind !== 'versions') return null
-    return equalBytes(answer.objectHash, objectHash) ? answer.versions : null
+    return ifItHas(objectHash, answer)?.versions ?? null
   }
 
   /** Returns this node's row, or null unless that row is in memory and intact. */
@@ -123,7 +120,7 @@ export class ReplicaReader {
   }
 
   /** Reads from a peer. It calls back once, by the deadline, and possibly before it returns. */
-  readPeer(read: NodeRead, onAnswer: (answer: NodeAnswer | SameAnswer) => void): void {
+  readPeer(read: NodeRead, onAnswer: (answer: NodeAnswer) => void): void {
     const { peers, clock } = this.#context
     const { node, own, reservedBytes, trace } = read
     const sentMs = clock.monotonic()
@@ -133,7 +130,7 @@ export class ReplicaReader {
       kind: 'read',
       bucket: read.key.bucket,
       key: read.key.key,
-      objectHash: own?.objectHash ?? read.ownHash ?? noBytes,
+      objectHash: own?.objectHash ?? noBytes,
       fallback: read.source === 'hints',
       reservedBytes,
       waitMs: isLarge ? peerWaitMs(leftMs) : 0
@@ -141,10 +138,32 @@ export class ReplicaReader {
     const onOutcome = (outcome: Outcome<'read'>) => {
       if (outcome.kind === 'readReply' && !isLarge)
         this.#latencies.observe(node, clock.monotonic() - sentMs)
-      onAnswer(toAnswer(outcome, own))
+      if (outcome.kind !== 'readReply' || !outcome.same) return onAnswer(toAnswer(outcome))
+      const { mayLackWrites } = outcome
+      if (own === null) onAnswer({ kind: 'failed' })
+      else if ('loaded' in own) void this.#answerWithOwn(read, own, mayLackWrites).then(onAnswer)
+      else
+        onAnswer({
+          kind: 'versions',
+          versions: own.versions,
+          objectHash: own.objectHash,
+          mayLackWrites
+        })
     }
     // A large object would block the small channel.
     peers.request(node, isLarge ? 'bulk' : 'small', request, leftMs, onOutcome, { trace })
+  }
+
+  /** Counts this node's copy for a peer that has the same. If that copy has changed, has failed or is late, it asks the peer again. */
+  async #answerWithOwn(read: NodeRead, own: LoadingCopy, mayLackWrites: boolean) {
+    const copy = ifItHas(own.objectHash, await own.loaded)
+    return copy === null ? this.read({ ...read, own: null }) : { ...copy, mayLackWrites }
+  }
+
+  /** Reads from any node. */
+  read(read: NodeRead): NodeAnswer | Promise<NodeAnswer> {
+    if (read.node === this.#context.selfId) return this.readHere(read)
+    return new Promise((resolve) => this.readPeer(read, resolve))
   }
 
   #ownRow({ key, reservedBytes }: LocalRead): NodeAnswer {
@@ -174,15 +193,16 @@ export class ReplicaReader {
   }
 }
 
-function toAnswer(outcome: Outcome<'read'>, own: VersionsAnswer | null): NodeAnswer | SameAnswer {
+/** Returns this node's copy if it has the hash of another, so that it may stand for that one. */
+function ifItHas(hash: Uint8Array, own: NodeAnswer | typeof tooLate): VersionsAnswer | null {
+  return own !== tooLate && own.kind === 'versions' && equalBytes(own.objectHash, hash) ? own : null
+}
+
+function toAnswer(outcome: Outcome<'read'>): NodeAnswer {
   if (outcome.kind !== 'readReply') return { kind: readFailureOf(outcome) }
   const { object, watermark, mayLackWrites } = outcome
   if (outcome.damaged) return { kind: 'damaged' }
   if (outcome.withheldBytes > 0) return { kind: 'withheld', bytes: outcome.withheldBytes }
-  if (outcome.same) {
-    if (own === null) return { kind: 'same', mayLackWrites }
-    return { kind: 'versions', versions: own.versions, objectHash: own.objectHash, mayLackWrites }
-  }
   if (object.length === 0) return { ...absent, watermark, mayLackWrites }
   const versions = tryDecode(() => decodeForeignObject(object))
   if (versions === null) return { kind: 'failed' }
@@ -243,7 +263,7 @@ export class LargeCopies {
     if (first === tooLate || first.kind !== 'versions' || first === read.own)
       return this.#reserveAndRead(read, bytes)
     const comparing = { ...read, own: first }
-    const answer = await this.#read(comparing)
+    const answer = await this.#reader.read(comparing)
     return answer.kind === 'withheld' ? this.#reserveAndRead(comparing, answer.bytes) : answer
   }
 
@@ -252,7 +272,7 @@ export class LargeCopies {
     this.#holds.push(hold)
     const answer = await readWithRoom(hold, bytes, {
       reserve: (lacking) => this.#reserve(hold, lacking, read.deadline),
-      read: (reservedBytes) => this.#read({ ...read, reservedBytes }),
+      read: (reservedBytes) => this.#reader.read({ ...read, reservedBytes }),
       withheldBytesOf: (one) => (one.kind === 'withheld' ? one.bytes : 0)
     })
     if (answer === null) return { kind: 'overloaded' }
@@ -268,14 +288,5 @@ export class LargeCopies {
     this.#waiting.delete(hold)
     // `stopWaiting` may have released the hold just after its grant.
     return hasRoom && hold.amount > 0 && this.#caller?.isConnected !== false
-  }
-
-  #read(read: NodeRead): NodeAnswer | Promise<NodeAnswer> {
-    if (read.node === this.#context.selfId) return this.#reader.readHere(read)
-    return new Promise((resolve) =>
-      this.#reader.readPeer({ ...read, ownHash: null }, (answer) =>
-        resolve(answer.kind === 'same' ? { kind: 'failed' } : answer)
-      )
-    )
   }
 }

@@ -1,4 +1,3 @@
-import { toHex } from '../../../core/bytes.ts'
 import {
   type Conclusions,
   conclude,
@@ -52,7 +51,7 @@ export function findSuspects(
   const suspects: Suspect[] = []
   for (const { replica: denier, versions: held, watermark: name } of copies) {
     if (name.length === 0) continue
-    const watermark = context.watermarks.vectorNamed(toHex(name))
+    const watermark = context.watermarks.vectorNamed(name.toHex())
     for (const { replica: holder, versions } of copies) {
       for (const version of versions) {
         if (isKnown(held, version, mode)) continue

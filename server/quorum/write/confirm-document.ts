@@ -46,7 +46,7 @@ export async function confirmDocument(
   const { key } = write
   const { leftMs } = write.request.deadline
   const startedMs = clock.monotonic()
-  const memory = context.memory.partOf(write.request.memory)
+  using memory = context.memory.partOf(write.request.memory)
   let confirmation: Confirmation | null = null
   try {
     const loading = store.withRows(key, rowOnly, () => store.read(key)?.versions ?? [])
@@ -72,8 +72,6 @@ export async function confirmDocument(
     // A patch needs no confirmation, so a failed read must not fail it.
     logIfBug(context.log, thrown)
     return confirmation
-  } finally {
-    memory.release()
   }
 }
 

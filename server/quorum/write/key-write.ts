@@ -1,4 +1,5 @@
 import type { QuorumSpec } from '../../../ring/replication.ts'
+import type { Confirmation } from '../../../storage/documents/apply-patches.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { AppliedWrite } from '../../../storage/versions/apply-write.ts'
 import type { WriteStamp } from '../../../storage/versions/stamp.ts'
@@ -28,6 +29,8 @@ export interface KeyWrite {
   readonly request: RequestRecord
   /** The monotonic time at which the caller was last known to be waiting. */
   readonly wantedMs: number
+  /** The result of `confirmDocument`, for a patch on a replica. */
+  readonly confirmation?: Confirmation | null
 }
 
 /** The causal context that the client gets for its write. */

@@ -1,6 +1,6 @@
 import { documentBytesMax } from '../../../core/limits.ts'
 import { isAtOrBelow } from '../../../repair/tombstones/watermark-vector.ts'
-import { applyPatches, type Confirmation } from '../../../storage/documents/apply-patches.ts'
+import { applyPatches } from '../../../storage/documents/apply-patches.ts'
 import { isRemoval } from '../../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
@@ -14,40 +14,32 @@ import { isKnown } from '../../../storage/versions/merge.ts'
 import type { WriteStamp } from '../../../storage/versions/stamp.ts'
 import { contextOf, type Versions } from '../../../storage/versions/version.ts'
 import { covers } from '../../../storage/versions/version-vector.ts'
-import type { Hold } from '../../process/fair-share.ts'
 import type { CreateVersion, StagedWrite } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { CoordinatorRole, KeyWrite, WriteResult } from './key-write.ts'
-import type { BatchRouter } from './write-batches.ts'
+import type { BatchRouter, Turn } from './write-batches.ts'
 import { cannotCoordinate, writeRefusal } from './write-errors.ts'
 import { WriteReplication, type WriteRoute } from './write-replication.ts'
 
-/** A put whose turn in a batch has come. Its row is loaded, and it has the memory for the merged object. */
-interface PutTurn {
-  readonly write: KeyWrite
-  readonly router: BatchRouter
-  readonly rules: Required<WriteRules>
-  readonly confirmation: Confirmation | null
-  readonly memory: Hold
-}
-
-/** A put on its coordinator, as in section 4.5 of the Dynamo paper. `WriteCoordinator` adds forwarding and retries. */
+/**
+ * A put on its coordinator, as in section 4.5 of the Dynamo paper. Its row is loaded, and it has the memory for the merged object.
+ * `WriteCoordinator` adds forwarding and retries.
+ */
 export function startPut(
   context: CoordinatorContext,
-  { write, router, rules, confirmation, memory }: PutTurn
-): { readonly timeMs: number; readonly acknowledged: Promise<WriteResult> } {
+  { write, room, outcome }: Turn<WriteResult>,
+  router: BatchRouter,
+  rules: Required<WriteRules>
+): void {
   // 1. Find the N replicas of the key on the ring, and a fallback for each one that is down.
   const route = router.routeOf(write)
 
   // 2. Make the new version, and merge it into this node's copy.
-  const create = creatorOf(context, write, route.role, rules, confirmation)
-  const staged = stageWrite(context, write, create, route)
+  const staged = stageWrite(context, write, creatorOf(context, write, route.role, rules), route)
 
   // 3. Send the merged object to the other replicas.
-  const replication = new WriteReplication(context, write, route, staged, memory)
-
-  // 4. The client waits until W nodes have stored it.
-  return { timeMs: staged.result.version.timeMs, acknowledged: replication.result }
+  // 4. The client has its outcome when W nodes have stored it.
+  new WriteReplication(context, write, route, staged, room.memory, outcome).start()
 }
 
 /** Creates the new version and stages it, in one batch with the hints that this node keeps. The rows must be loaded. */
@@ -67,10 +59,9 @@ function stageWrite(
 /** Chooses how the version is made: from a stamp, from a plain value, or from patches. */
 function creatorOf(
   context: CoordinatorContext,
-  { key, change }: KeyWrite,
+  { key, change, confirmation = null }: KeyWrite,
   role: CoordinatorRole,
-  rules: Required<WriteRules>,
-  confirmation: Confirmation | null
+  rules: Required<WriteRules>
 ): CreateVersion {
   const { store, config, selfId } = context
   if (change.kind === 'stamped') {

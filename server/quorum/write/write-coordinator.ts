@@ -2,12 +2,12 @@ import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { tooLate, withTimeLimit } from '../../../core/waiting.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import { modeOf, typeOf } from '../../../storage/rows/stored-bucket.ts'
-import { stampWrite, type WriteRules } from '../../../storage/versions/apply-write.ts'
+import { typeOf } from '../../../storage/rows/stored-bucket.ts'
+import { stampWrite } from '../../../storage/versions/apply-write.ts'
 import type { Write } from '../../../storage/versions/write.ts'
 import type { RequestOrigin } from '../../peers/peer-server.ts'
 import type { Body } from '../../peers/requests.ts'
-import type { RequestDeadline, RequestRecord } from '../../process/request-record.ts'
+import type { RequestRecord } from '../../process/request-record.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { confirmDocument } from './confirm-document.ts'
@@ -25,8 +25,8 @@ import {
 } from './key-write.ts'
 import { PatchGroups } from './patch-groups.ts'
 import { startPut } from './start-put.ts'
-import { type BatchRouter, WriteBatches, WriteRoom } from './write-batches.ts'
-import { isRefusal, notStored, timedOutBeforeStart } from './write-errors.ts'
+import { type Starter, WriteBatches } from './write-batches.ts'
+import { isRefusal, timedOutBeforeStart } from './write-errors.ts'
 
 const attemptsMax = 2
 
@@ -50,7 +50,10 @@ export class WriteCoordinator {
     this.#context = context
     this.#reads = reads
     this.#batches = new WriteBatches(context)
-    this.#patches = new PatchGroups(context, (group, role) => this.#put(group, role))
+    this.#patches = new PatchGroups(context, async (group, role) => {
+      const confirmation = role === 'replica' ? await confirmDocument(context, reads, group) : null
+      return this.#takeTurn({ ...group, confirmation }, role, this.#put)
+    })
   }
 
   /**
@@ -123,38 +126,13 @@ export class WriteCoordinator {
   /** Carries out a write on this node. The concurrent patches of a document share one put. */
   #coordinate(write: KeyWrite): Promise<WriteResult> {
     const role = roleFor(this.#context, write.key)
-    return write.change.kind === 'patch' ? this.#patches.write(write, role) : this.#put(write, role)
+    if (write.change.kind === 'patch') return this.#patches.write(write, role)
+    return this.#takeTurn(write, role, this.#put)
   }
 
-  /** A put on its coordinator. A plain one takes one turn in a batch, and then waits for its quorum. */
-  async #put(given: KeyWrite, role: CoordinatorRole): Promise<WriteResult> {
-    const context = this.#context
-    const isPatch = given.change.kind === 'patch'
-    const confirmation =
-      isPatch && role === 'replica' ? await confirmDocument(context, this.#reads, given) : null
-    let write = given
-    let room = new WriteRoom(context, write)
-    const start = (router: BatchRouter, rules: Required<WriteRules>) =>
-      startPut(context, { write, router, rules, confirmation, memory: room.memory })
-    const join = () => this.#batches.join({ write, role, room, start })
-
-    let started: ReturnType<typeof start> | 'lacks room' = 'lacks room'
-    while (started === 'lacks room') {
-      try {
-        started = await context.documentTurns.run(isPatch ? room.objectBytes : 0, join)
-        if (started === 'lacks room') await room.wait(write.request.deadline.leftMs)
-      } catch (thrown) {
-        // The read of the heads may need the memory that the write has reserved.
-        room.memory.release()
-        write = await this.#withHeads(write, role, thrown)
-        room = new WriteRoom(context, write)
-      }
-    }
-    const { timeMs, acknowledged } = started
-    const result = await acknowledged
-    if (isDecidedByTime(write) && context.clock.now() === Math.floor(timeMs))
-      await outlastTimestamp(context, timeMs, write.request.deadline)
-    return result
+  readonly #put: Starter<WriteResult> = {
+    needsRoom: true,
+    start: (turn, router, rules) => startPut(this.#context, turn, router, rules)
   }
 
   /**
@@ -162,11 +140,17 @@ export class WriteCoordinator {
    * for a patch, whose result depends on the row, and on a fallback, which has no row.
    */
   async #stamp(write: KeyWrite): Promise<StampedResult | null> {
-    const { store, remoteHints, deadlines } = this.#context
-    const { key, change, request } = write
-    assert(change.kind !== 'stamped', 'a write is stamped once')
-    if (change.kind === 'patch' || roleFor(this.#context, key) === 'fallback') return null
-    const start = (router: BatchRouter, rules: WriteRules): StampedResult => {
+    const isFallback = roleFor(this.#context, write.key) === 'fallback'
+    if (write.change.kind === 'patch' || isFallback) return null
+    return this.#takeTurn(write, 'replica', this.#stamping)
+  }
+
+  readonly #stamping: Starter<StampedResult> = {
+    needsRoom: false,
+    start: ({ write, outcome }, router, rules) => {
+      const { store, remoteHints, deadlines } = this.#context
+      const { key, change, request } = write
+      assert(change.kind === 'put' || change.kind === 'delete', 'a plain write is stamped, once')
       // This refuses a write whose quorum is out of reach.
       router.routeOf(write)
       const { result } = store.mutate(key, (row) => ({
@@ -177,48 +161,21 @@ export class WriteCoordinator {
       const { dot } = result.version
       const expiry = deadlines.deadline(() => remoteHints.endWrite(dot), request.deadline.leftMs)
       remoteHints.beginWrite(dot, expiry)
-      return result
-    }
-    try {
-      const stamped = await this.#batches.join({ write, role: 'replica', room: null, start })
-      assert(stamped !== 'lacks room', 'a stamp needs no room')
-      return stamped
-    } catch (thrown) {
-      return this.#stamp(await this.#withHeads(write, 'replica', thrown))
+      outcome.resolve(result)
     }
   }
 
-  /**
-   * Handles the error of a write that has not started. If the row only lacks the versions that a shortened context names, it
-   * fetches them, and returns the write for another turn. Otherwise it throws the error.
-   */
-  async #withHeads(write: KeyWrite, role: CoordinatorRole, thrown: unknown): Promise<KeyWrite> {
+  /** Joins a batch. If the row only lacks the versions that a shortened context names, it fetches them, and joins another. */
+  #takeTurn<T>(write: KeyWrite, role: CoordinatorRole, starter: Starter<T>): Promise<T> {
     const { change } = write
-    const error = AnnealError.from(thrown)
-    // After a refusal of a stamped write, its sender must still consider the other attempts.
-    if (error.code === 'overloaded' || change.kind === 'stamped') throw notStored(error)
+    const outcome = this.#batches.join(write, role, starter)
     // A fallback coordinates only if no replica is reachable, so it cannot fetch the heads.
-    if (error.code !== 'stale' || change.contextExtent !== 'heads' || role !== 'replica')
-      throw error
-    return { ...write, change: await fetchHeads(this.#context, this.#reads, write) }
+    if (change.kind === 'stamped' || change.contextExtent !== 'heads' || role !== 'replica')
+      return outcome
+    return outcome.catch(async (thrown) => {
+      if (AnnealError.from(thrown).code !== 'stale') throw thrown
+      const change = await fetchHeads(this.#context, this.#reads, write)
+      return this.#takeTurn({ ...write, change }, role, starter)
+    })
   }
-}
-
-/** Whether timestamps decide the conflicts of a write. */
-function isDecidedByTime({ key, change }: KeyWrite): boolean {
-  if (change.kind !== 'patch') return modeOf(key) === 'lww'
-  return change.group.patches.some(({ operations }) => operations.some(({ op }) => op === 'set'))
-}
-
-/**
- * Waits until the clock has passed the timestamp of a write. The client's next write may go through a node that has not seen
- * this one, and it wins only with a later reading of the clock.
- */
-async function outlastTimestamp(
-  { clock, deadlines }: CoordinatorContext,
-  timeMs: number,
-  deadline: RequestDeadline
-): Promise<void> {
-  while (clock.now() === Math.floor(timeMs) && deadline.leftMs > 0)
-    await new Promise<void>((resolve) => deadlines.deadline(resolve, 1))
 }

@@ -2,12 +2,13 @@ import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { smallMessageBytesMax } from '../../../core/limits.ts'
 import { noteWait, type Trace, traceDisk } from '../../../core/trace.ts'
-import type { Deadline } from '../../../core/waiting.ts'
+import type { Deadline, Settler } from '../../../core/waiting.ts'
 import { amount } from '../../../core/wording.ts'
 import { isMetBy, type Quorum } from '../../../ring/quorum.ts'
 import type { Ring } from '../../../ring/ring.ts'
+import type { Patch } from '../../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import { bucketDropped, bucketNameOf } from '../../../storage/rows/stored-bucket.ts'
+import { bucketDropped, bucketNameOf, modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { checksumOfLarge } from '../../../storage/versions/object-codec.ts'
 import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
 import { decodeDetails } from '../../peers/failure-details.ts'
@@ -62,13 +63,14 @@ export class WriteReplication {
   readonly #memory: Hold
   /** Gives up on the slow replicas of a large object if memory is short after the answer. They get hints instead. */
   readonly #cancellation: Cancellation | undefined
-  readonly #outcome = Promise.withResolvers<WriteResult>()
   /**
-   * Resolves when W nodes have stored the write. After an error, the write may still take effect.
+   * Gets the result when W nodes have stored the write. After an error, the write may still take effect.
    *
    * Errors: `timeout`, `quorum_unavailable`, `overloaded`, `disk_full`, `bucket_dropped`.
    */
-  readonly result = this.#outcome.promise
+  readonly #outcome: Settler<WriteResult>
+  /** Whether timestamps decide the conflicts of the write. */
+  readonly #isDecidedByTime: boolean
   readonly #startedMs: number
   #trace: Trace | undefined
   /** Only this attempt counts, because acknowledgements from two ring epochs do not form a quorum. */
@@ -78,13 +80,14 @@ export class WriteReplication {
   /** The number of waits, in all attempts, after which the write may still become a hint. */
   #openWaits = 0
 
-  /** Call this without an `await` after the write was staged. The replication releases `memory` when it ends. */
+  /** Call this and `start` without an `await` after the write was staged. The replication releases `memory` when it ends. */
   constructor(
     context: CoordinatorContext,
     { key, change, terms, request }: KeyWrite,
     route: WriteRoute,
     staged: StagedWrite,
-    memory: Hold
+    memory: Hold,
+    outcome: Settler<WriteResult>
   ) {
     assert(route.ring === context.cluster.ring, 'a write is routed, staged and sent on one ring')
     this.#context = context
@@ -94,6 +97,9 @@ export class WriteReplication {
     this.#deadline = request.deadline
     this.#staged = staged
     this.#memory = memory
+    this.#outcome = outcome
+    this.#isDecidedByTime =
+      change.kind === 'patch' ? change.group.patches.some(hasSet) : modeOf(key) === 'lww'
     this.#cancellation = memory.amount > 0 ? new Cancellation() : undefined
     this.#startedMs = context.clock.monotonic()
     this.#trace = request.trace
@@ -103,7 +109,6 @@ export class WriteReplication {
     // Peer requests time out by themselves, but the local disk does not.
     this.#alarm = context.deadlines.deadline(() => this.#expire(), request.deadline.leftMs)
     this.#attempt = this.#newAttempt(route, route.role === 'replica' ? 'row' : 'elsewhere')
-    this.#start()
   }
 
   #newAttempt(route: WriteRoute, ownCopy: WriteSetup['ownCopy']): Attempt {
@@ -116,7 +121,7 @@ export class WriteReplication {
       ownCopy,
       handoff,
       pending: ring.filling === null ? [] : this.#fillingOn(ring),
-      isFar: (id) => cluster.isFar(id),
+      isFar: cluster.isFar,
       takeFallback: (replica) => this.#takeFallback(replica)
     })
     return {
@@ -133,19 +138,19 @@ export class WriteReplication {
     return ring.pending(partitionOf(this.#key)).filter((id) => health.accepts(id, this.#kind))
   }
 
-  #start(): void {
+  start(): void {
     const attempt = this.#attempt
-    const { machine } = attempt
-    const onDisk = (state: 'durable' | 'lost') => {
-      this.#noteWait(this.#context.selfId, this.#startedMs)
-      this.#endWait(attempt, machine.stagedCopyIs(state))
-    }
     this.#openWaits++
     this.#staged.durable.then(
-      () => onDisk('durable'),
-      () => onDisk('lost')
+      () => this.#onDisk(attempt, 'durable'),
+      () => this.#onDisk(attempt, 'lost')
     )
-    this.#perform(attempt, machine.start())
+    this.#perform(attempt, attempt.machine.start())
+  }
+
+  #onDisk(attempt: Attempt, state: 'durable' | 'lost'): void {
+    this.#noteWait(this.#context.selfId, this.#startedMs)
+    this.#endWait(attempt, attempt.machine.stagedCopyIs(state))
   }
 
   /** Starts again on the current ring. On that, this node may have become a replica, or ceased to be one. */
@@ -159,7 +164,7 @@ export class WriteReplication {
     const role = replicas.includes(context.selfId) ? 'replica' : 'fallback'
     const route = { ring, replicas, quorum, role, handoff: null } as const
     this.#attempt = this.#newAttempt(route, role === 'replica' ? 'earlier ring' : 'elsewhere')
-    this.#start()
+    this.start()
   }
 
   /** Ends a wait, and carries out the actions with which the machine has answered it, unless a later attempt has replaced it. */
@@ -291,7 +296,7 @@ export class WriteReplication {
     const { machine, route } = attempt
     this.#alarm?.cancel()
     this.#alarm = null
-    if (machine.decision === 'acknowledged') this.#outcome.resolve(this.#resultOf(attempt))
+    if (machine.decision === 'acknowledged') this.#acknowledge(this.#resultOf(attempt))
     else {
       const missing = route.replicas.filter((id) => !machine.counts(id))
       this.#noteWait(missing, this.#startedMs)
@@ -299,6 +304,18 @@ export class WriteReplication {
     }
     this.#trace = undefined
     if (this.#memory.amount > 0) this.#memory.waitForClient(() => this.#cancellation?.cancel())
+  }
+
+  /**
+   * Waits until the clock has passed the timestamp of the write. The client's next write may go through a node that has not seen
+   * this one, and it wins only with a later reading of the clock.
+   */
+  #acknowledge(result: WriteResult): void {
+    const { clock, deadlines } = this.#context
+    const { timeMs } = this.#staged.result.version
+    if (this.#isDecidedByTime && clock.now() === Math.floor(timeMs) && this.#deadline.leftMs > 0)
+      deadlines.deadline(() => this.#acknowledge(result), 1)
+    else this.#outcome.resolve(result)
   }
 
   #resultOf({ machine, route }: Attempt): WriteResult {
@@ -339,4 +356,8 @@ export class WriteReplication {
     const failed = { kind: this.#kind, replicas, quorum, counts, numbers, diskRefusalOf }
     return writeUnavailable(this.#context, { ...failed, fallbackRefusal })
   }
+}
+
+function hasSet({ operations }: Patch): boolean {
+  return operations.some(({ op }) => op === 'set')
 }

@@ -142,22 +142,18 @@ function cursorOf(hash: Uint8Array): bigint {
 async function allKeys(call: CommandCall, [pattern = '']: readonly string[]): Promise<Reply> {
   const { session } = call
   const { limits } = call.services
-  const memory = session.memory.part()
+  using memory = session.memory.part()
   const keys: string[] = []
-  try {
-    for (let after: Buffer | null = null; ;) {
-      const from: Buffer | null = after
-      const page: KeysPage = await session.admit('list', (ticket) =>
-        matchingPage(call, pattern, from, pageKeysMax, ticket)
-      )
-      if (!memory.tryKeep(bytesOfWords(page.keys))) throw session.memoryShortage()
-      if (memory.amount > limits.replyBytesMax) throw replyTooLarge(limits.replyBytesMax)
-      keys.push(...page.keys)
-      if (page.last === null) return keys
-      after = page.last
-    }
-  } finally {
-    memory.release()
+  for (let after: Buffer | null = null; ;) {
+    const from: Buffer | null = after
+    const page: KeysPage = await session.admit('list', (ticket) =>
+      matchingPage(call, pattern, from, pageKeysMax, ticket)
+    )
+    if (!memory.tryKeep(bytesOfWords(page.keys))) throw session.memoryShortage()
+    if (memory.amount > limits.replyBytesMax) throw replyTooLarge(limits.replyBytesMax)
+    keys.push(...page.keys)
+    if (page.last === null) return keys
+    after = page.last
   }
 }
 

@@ -1,4 +1,3 @@
-import { toHex } from '../../../core/bytes.ts'
 import { hash64 } from '../../../core/hash.ts'
 import type { Clock } from '../../../core/ports.ts'
 import type { NodeStatusReply, Outcome, OverviewRequest } from '../../peers/requests.ts'
@@ -20,7 +19,7 @@ interface StatusExchangeOptions {
 
 /** Returns a short hash of a value's JSON. */
 export function digestOf(value: unknown): string {
-  return toHex(hash64(Buffer.from(JSON.stringify(value))))
+  return hash64(Buffer.from(JSON.stringify(value))).toHex()
 }
 
 /** Answers `AskStatus`, without the parts that the peer already has. */

@@ -1,5 +1,5 @@
 import { create, toBinary } from '@bufbuild/protobuf'
-import { compareBytes, toHex } from '../../../core/bytes.ts'
+import { compareBytes } from '../../../core/bytes.ts'
 import { checkInput } from '../../../core/errors.ts'
 import { findById } from '../../../core/lists.ts'
 import { compareById } from '../../../core/order.ts'
@@ -92,7 +92,7 @@ export class History {
   /** Adds an event of this node. Never throws. */
   record(event: HistoryEvent): void {
     const { selfId: node, clock, random } = this.#options
-    const { kind, id = toHex(random.bytes(8)), subject, outcome, detail = '' } = event
+    const { kind, id = random.bytes(8).toHex(), subject, outcome, detail = '' } = event
     const nowMs = clock.now()
     const startedMs = event.startedMs ?? findById(this.entries, id)?.startedMs ?? nowMs
     const finishedMs = outcome === 'running' || outcome === 'raised' ? 0 : Math.max(1, nowMs)

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { toHex } from '../../../core/bytes.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { partitionsHeld } from '../../../storage/merkle/trees-report.ts'
 import { quarantineKey } from '../../simulator/checks/quarantine-check.ts'
@@ -56,7 +55,7 @@ function isHeldUp(node: Node): boolean {
 const rootsOf = ({ node }: { readonly node: Node | null }) =>
   node === null
     ? undefined
-    : partitionsHeld(node).map((partition) => toHex(node.trees.root(partition)))
+    : partitionsHeld(node).map((partition) => node.trees.root(partition).toHex())
 
 /** The distinct states that the nodes return for the keys. */
 async function statesOf(cluster: SimCluster): Promise<string[]> {

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import * as fc from 'fast-check'
-import { toHex } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { decodeHandshake, encodeHandshake, type Greeting } from '../../../server/peers/handshake.ts'
 import { anyText } from '../../core/any-text.ts'
@@ -74,10 +73,10 @@ describe('a handshake', () => {
     await fc.assert(
       fc.property(greetings, greetings, (a, b) => {
         const same = JSON.stringify(comparable(a)) === JSON.stringify(comparable(b))
-        assert.equal(toHex(encodeGreeting(a)) === toHex(encodeGreeting(b)), same)
+        assert.equal(encodeGreeting(a).toHex() === encodeGreeting(b).toHex(), same)
         const [again] = [decodeHandshake(encodeHandshake({ case: 'hello', value: a }))]
         assert.ok(again.case === 'hello')
-        assert.equal(toHex(encodeGreeting(again.value)), toHex(encodeGreeting(a)))
+        assert.equal(encodeGreeting(again.value).toHex(), encodeGreeting(a).toHex())
       }),
       lawRuns(300)
     )
@@ -88,7 +87,7 @@ describe('a handshake', () => {
       try {
         decodeHandshake(message)
       } catch (thrown) {
-        assert.ok(thrown instanceof DecodeError, `${toHex(message)}: ${thrown}`)
+        assert.ok(thrown instanceof DecodeError, `${message.toHex()}: ${thrown}`)
       }
     }
     await fc.assert(

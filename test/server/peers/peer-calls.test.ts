@@ -443,6 +443,7 @@ describe('a response', () => {
     for (const code of ['from_the_future', '__proto__', 'constructor']) {
       const response = { header: { failedIds: [1], failures: [{ code, message: 'what' }] } }
       assert.deepEqual(await outcomeOf(read, response), {
+        $typeName: undefined,
         kind: 'failure',
         code: 'internal',
         message: 'what',

@@ -1,4 +1,3 @@
-import { toHex } from '../../../core/bytes.ts'
 import { fullRoundIntervals } from '../../../repair/schedule/round-planner.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { Node } from '../../../server/node/node.ts'
@@ -266,7 +265,7 @@ function rowsIn({ disk, node }: SimNode, partition: number): string[] {
 }
 
 function contentOf(versions: Versions): string {
-  return versions.length === 0 ? '' : toHex(encodeObject(versions, 'row'))
+  return versions.length === 0 ? '' : encodeObject(versions, 'row').toHex()
 }
 
 function graceOf(node: Node | null): number {

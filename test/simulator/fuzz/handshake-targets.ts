@@ -1,4 +1,3 @@
-import { toHex } from '../../../core/bytes.ts'
 import type { RandomSource } from '../../../core/ports.ts'
 import { type ClusterKeys, deriveKeys } from '../../../core/secrets.ts'
 import {
@@ -140,7 +139,7 @@ function play(
   return null
 }
 
-const idOf = (greeting: Greeting): string => toHex(encodeGreeting(greeting))
+const idOf = (greeting: Greeting): string => encodeGreeting(greeting).toHex()
 const greetingsOfPeers = new Set(
   [...peers, takenId].map((peer) => idOf(new DialerHandshake(optionsOf(peer)).greeting))
 )

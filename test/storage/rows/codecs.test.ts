@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import * as fc from 'fast-check'
-import { ByteReader, ByteWriter, equalBytes, toHex } from '../../../core/bytes.ts'
+import { ByteReader, ByteWriter, equalBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { makeObjectKey, metaRowKey, parseObjectKey } from '../../../storage/rows/keys.ts'
 import {
@@ -68,8 +68,8 @@ function assertCanonical<T>(
     assert.ok(thrown instanceof DecodeError, `${thrown}`)
     return
   }
-  const again = encodings.map((encode) => toHex(encode(value)))
-  assert.ok(again.includes(toHex(bytes)), `${toHex(bytes)}\nis read as\n${again.join('\nor ')}`)
+  const again = encodings.map((encode) => encode(value).toHex())
+  assert.ok(again.includes(bytes.toHex()), `${bytes.toHex()}\nis read as\n${again.join('\nor ')}`)
 }
 
 describe('round trips', () => {
@@ -212,7 +212,7 @@ describe('corrupt bytes', () => {
       fc.property(objects, mutations, (versions, spoil) => {
         const bytes = encodeObject(versions, 'whole')
         const corrupt = mutate(bytes, spoil)
-        const known = new Map(versions.map((v) => [toHex(v.contentHash), v]))
+        const known = new Map(versions.map((v) => [v.contentHash.toHex(), v]))
         let decoded: Versions = []
         try {
           decoded = decodeForeignObject(corrupt)
@@ -220,7 +220,7 @@ describe('corrupt bytes', () => {
           assert.ok(thrown instanceof DecodeError, `${thrown}`)
         }
         for (const version of decoded) {
-          const original = known.get(toHex(version.contentHash))
+          const original = known.get(version.contentHash.toHex())
           assert.ok(original !== undefined, 'a version that was never written')
           assert.deepEqual(
             plain([{ ...version, causalContext: original.causalContext }]),
@@ -277,7 +277,8 @@ test('a vector that is out of order, names an actor twice or ends before it begi
   }
   assert.equal(vectorOf(encode([a, 1], [b, 2])).size, 2)
   const refused = [encode([b, 2], [a, 1]), encode([a, 1], [a, 2]), encode([a, 0]), encode([b, 1])]
-  for (const entries of refused) assert.throws(() => vectorOf(entries), DecodeError, toHex(entries))
+  for (const entries of refused)
+    assert.throws(() => vectorOf(entries), DecodeError, entries.toHex())
 })
 
 test('an object whose versions are out of order or come twice is refused', async () => {
@@ -314,8 +315,8 @@ test('the checksum of a row covers its key: a row under another key is refused',
 function plain(versions: Versions): unknown[] {
   return versions.map(({ value, contentHash, ...rest }) => ({
     ...rest,
-    value: value === null ? null : toHex(value),
-    contentHash: toHex(contentHash)
+    value: value === null ? null : value.toHex(),
+    contentHash: contentHash.toHex()
   }))
 }
 

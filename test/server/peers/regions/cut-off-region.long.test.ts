@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { toHex } from '../../../../core/bytes.ts'
 import { methods } from '../../../../server/peers/requests.ts'
 import { decodeSent } from '../../../simulator/world/sent-messages.ts'
 import { loaded } from '../../../storage/open-store.ts'
@@ -27,7 +26,7 @@ class Clients {
   async put(id: string, key: string, w: 'local_quorum' | 'all' = 'local_quorum'): Promise<string> {
     const value = Buffer.from(this.#cluster.sim.random.bytes(valueBytes))
     const { context } = await this.#cluster.write(id, key, { value, w })
-    this.expected.set(key, [...(this.expected.get(key) ?? []), toHex(value)])
+    this.expected.set(key, [...(this.expected.get(key) ?? []), value.toHex()])
     return context
   }
 
@@ -57,7 +56,7 @@ class Clients {
           loaded(store, key, () => store.withValues(key, store.read(key)?.versions ?? []))
         )
         const found = versions.flatMap(({ value, tombstone }) =>
-          tombstone || !value ? [] : [toHex(value)]
+          tombstone || !value ? [] : [value.toHex()]
         )
         assert.ok(
           `${found.sort()}` === `${values.sort()}`,

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict'
-import { toHex } from '../../../../core/bytes.ts'
 import { partitionOf } from '../../../../ring/ring-position.ts'
 import type { PutRequest } from '../../../../server/data/data-request.ts'
 import type { Cause } from '../../../../server/peers/requests.ts'
@@ -71,7 +70,7 @@ export class FarCluster extends OperatedCluster {
   get areTreesEqual(): boolean {
     return Array.from({ length: this.sim.partitions }).every((_, partition) => {
       const replicas = this.running.filter(({ isReplica }) => isReplica(partition))
-      return new Set(replicas.map(({ trees }) => toHex(trees.root(partition)))).size === 1
+      return new Set(replicas.map(({ trees }) => trees.root(partition).toHex())).size === 1
     })
   }
 
