@@ -9,6 +9,12 @@ import type { Config } from '../config/schema.ts'
 type HeapSettings = Pick<Config, 'limits' | 'storage'>
 
 /**
+ * After one burst, V8 would create the records of all later requests in the old heap, where the dead ones keep their young objects
+ * alive. A sixth of what a put allocates then reaches the old heap, and a young collection takes 17 ms instead of 3.
+ */
+export const noPretenuring = '--no-allocation-site-pretenuring'
+
+/**
  * Values pass through a node as Buffers, whose bytes lie outside the heap. By default V8 starts a full collection after every
  * 64 MB of them, but a young one only after twice as much. Full collections then take up to half of a node's time.
  */
@@ -40,7 +46,7 @@ function oldHeapLimitOf({ limits, storage }: HeapSettings, budget: MemoryBudget)
  */
 export function prepareHeap(settings: HeapSettings): ResourceLimits {
   const budget = memoryBudget(settings.storage)
-  for (const flag of collectorFlagsOf(budget)) setFlagsFromString(flag)
+  for (const flag of [noPretenuring, ...collectorFlagsOf(budget)]) setFlagsFromString(flag)
   return {
     maxYoungGenerationSizeMb: Math.floor(budget.youngHeapBytes / mebi),
     maxOldGenerationSizeMb: Math.floor(oldHeapLimitOf(settings, budget) / mebi)

@@ -5,7 +5,11 @@ import { test } from 'node:test'
 import { Worker } from 'node:worker_threads'
 import { gibi, mebi } from '../../../core/limits.ts'
 import { memoryBudget } from '../../../server/config/memory-budget.ts'
-import { collectorFlagsOf, prepareHeap } from '../../../server/process/heap-options.ts'
+import {
+  collectorFlagsOf,
+  noPretenuring,
+  prepareHeap
+} from '../../../server/process/heap-options.ts'
 
 const flagsOf = (memory: number) =>
   collectorFlagsOf(memoryBudget({ memory, rowCacheBytes: null, writeBufferBytes: null }))
@@ -13,7 +17,9 @@ const flagsOf = (memory: number) =>
 test('this Node.js knows every option of V8 that a node sets', () => {
   const help = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' })
   const known = new Set(help.match(/(?<=^ {2})--[\w-]+/gm))
-  const names = flagsOf(gibi).map((flag) => flag.replace(/=.*/, ''))
+  const names = [noPretenuring, ...flagsOf(gibi)].map((flag) =>
+    flag.replace(/(?<=^--)no-|=.*/g, '')
+  )
   assert.notEqual(names.length, 0)
   assert.deepEqual(
     names.filter((name) => !known.has(name)),
