@@ -14,6 +14,8 @@ const standingSlowdown = 16
 /** The rates are measured over about this time. */
 const fadingMs = 500
 const overloadLastsMs = 8000
+/** For this long after clients have left, the node does not wait for them to leave again. */
+const waryMs = 300_000
 /** Fewer unserved requests than this, in number or as a share of the finished ones, show no overload. */
 const unservedMin = { count: 8, share: 0.02 }
 /** Fewer requests in progress would make the batches so small that the node falls further behind. */
@@ -31,6 +33,7 @@ export class Overload {
   /** The time of the latest sign of an overload, moved on by the time for which the queue has stood. It is null once that is over, so that other requests need not read the clock. */
   #signMs: number | null = null
   #lastTickMs = 0
+  #departureMs = -Infinity
 
   /** `isBusy` says whether the node has so much work that it can be the reason why its clients leave. */
   constructor(clock: Clock, isBusy: () => boolean) {
@@ -42,7 +45,9 @@ export class Overload {
   noteUnserved(): void {
     const nowMs = this.#clock.monotonic()
     const countMin = Math.max(unservedMin.count, unservedMin.share * this.#finished.at(nowMs))
-    if (this.#unserved.add(1, nowMs) >= countMin && this.#isBusy()) this.#signMs = nowMs
+    if (this.#unserved.add(1, nowMs) < countMin || !this.#isBusy()) return
+    this.#signMs = nowMs
+    this.#departureMs = nowMs
   }
 
   /** Notes requests that have run to their end. */
@@ -50,9 +55,14 @@ export class Overload {
     this.#finished.add(count, nowMs)
   }
 
-  /** Notes how long the oldest request of the queue has waited in this tick. */
-  noteTick(waitedMs: number, nowMs: number): void {
-    if (waitedMs >= standingMs && this.#signMs !== null) {
+  /**
+   * Notes how long the oldest request of the queue has waited in this tick, and how many connections have come. Clients that do not wait
+   * for their answers open a connection for each further request. Those cost as much as requests, so the node must refuse early.
+   */
+  noteTick(waitedMs: number, accepted: number, nowMs: number): void {
+    const isStanding = waitedMs >= standingMs
+    if (isStanding && accepted > 0 && nowMs < this.#departureMs + waryMs) this.#signMs = nowMs
+    else if (isStanding && this.#signMs !== null) {
       const sinceMs = Math.max(this.#lastTickMs, this.#signMs, nowMs - waitedMs)
       this.#signMs += (nowMs - sinceMs) * (1 - 1 / standingSlowdown)
     }

@@ -193,7 +193,7 @@ export class TickQueue {
     const [batches, accepted] = [this.#batches, this.#accepted.inTick]
     this.ticks++
     this.#accepted.inTick = 0
-    this.overload.noteTick(nowMs - (batches[0]?.sinceMs ?? nowMs), nowMs)
+    this.overload.noteTick(nowMs - (batches[0]?.sinceMs ?? nowMs), accepted, nowMs)
     const { waitMsMax } = this.overload
     while (nowMs - (batches[0]?.sinceMs ?? nowMs) > waitMsMax)
       batches.shift()?.start.resolve('expired')

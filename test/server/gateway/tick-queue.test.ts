@@ -111,6 +111,28 @@ test('a standing queue holds the limit without further departures, and patient c
   assert.equal(await waitAfter(110_000), Infinity)
 })
 
+test('for minutes after clients have left, a standing queue with new connections is an overload at once', async () => {
+  const { own, time, fill, leave } = queueAt()
+  const isOverloadedBy = async (waitMs: number, connections: number) => {
+    time.ms += 10_000
+    const waiting = fill(1)
+    for (let i = 0; i < connections; i++) own.noteAccept()
+    time.ms += waitMs
+    await Promise.all(waiting)
+    await nextTick()
+    return own.overload.isPresent
+  }
+  assert.equal(await isOverloadedBy(200, 10), false, 'all clients have been patient so far')
+  const waiting = fill(2)
+  leave(10)
+  await Promise.all(waiting)
+  assert.equal(await isOverloadedBy(200, 0), false, 'a bulk load keeps its connections')
+  assert.equal(await isOverloadedBy(10, 10), false, 'the queue is short')
+  assert.equal(await isOverloadedBy(200, 10), true)
+  time.ms += 300_000
+  assert.equal(await isOverloadedBy(200, 10), false)
+})
+
 test('the old requests of an overloaded queue end in one tick, and the new ones start in it', async () => {
   const { own, time, fill, leave } = queueAt()
   const old = fill(20)
