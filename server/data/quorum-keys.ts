@@ -49,10 +49,14 @@ export abstract class QuorumKeys {
     this.#writes = writes
   }
 
-  async get(bucket: string, key: ObjectKey, request: Started<RequestOptions>): Promise<KeyView> {
+  get(bucket: string, key: ObjectKey, request: Started<RequestOptions>): Promise<KeyView> {
     const atLeast = this.decodeContext(key, request)
-    const own = request.listed && (await this.#readListed(key, request.listed, request))
-    return this.viewOf(key, own ?? (await this.read(bucket, key, request, atLeast)), request)
+    const reading = request.listed
+      ? this.#readListed(key, request.listed, request).then(
+          (own) => own ?? this.read(bucket, key, request, atLeast)
+        )
+      : this.read(bucket, key, request, atLeast)
+    return reading.then((result) => this.viewOf(key, result, request))
   }
 
   /** Errors: those of `ReadCoordinator.readStable`. */

@@ -103,21 +103,21 @@ function replicaHandlersOf(
     handoff,
     writesRefused: storageState.writesRefused
   })
+  const write = afterBacklog(store, cluster, (request: Body<'replicate'>, { nodeId, trace }) =>
+    traceDisk(trace, replica.replicate(request, request.sender || nodeId))
+  )
   return {
     read(request, origin) {
       foreground.served()
       return replica.read(request, origin)
     },
-    replicate(request, { nodeId, trace }) {
-      const write = () =>
-        afterBacklog(store, cluster, request, () =>
-          traceDisk(trace, replica.replicate(request, request.sender || nodeId))
-        )
-      if (request.isHint) return inSameEpoch(cluster, recovery.turnForRow(), write)
+    replicate(request, origin) {
+      if (request.isHint)
+        return inSameEpoch(cluster, recovery.turnForRow(), write.bind(null, request, origin))
       foreground.served()
-      return write()
+      return write(request, origin)
     },
-    storeHint: (request) => afterBacklog(store, cluster, request, () => replica.storeHint(request)),
+    storeHint: afterBacklog(store, cluster, (request) => replica.storeHint(request)),
     inspect: ({ bucket, key }) => local.inspect(keyOf(bucket, key)),
     peerCheck: (request) => replica.vote(request)
   }
@@ -168,6 +168,9 @@ function consistentHandlersOf(
     ballots: replica.ballots,
     clock: parts.clock
   })
+  const accept = afterBacklog(store, cluster, (request: Body<'accept'>, { nodeId, trace }) =>
+    traceDisk(trace, acceptor.accept(request, nodeId))
+  )
   return {
     propose: (request, { nodeId, trace }) => commands.answerForwarded(request, nodeId, trace),
     async resign({ partition }) {
@@ -183,11 +186,9 @@ function consistentHandlersOf(
       foreground.served()
       return acceptor.confirm(request, nodeId)
     },
-    accept(request, { nodeId, trace }) {
+    accept(request, origin) {
       foreground.served()
-      return afterBacklog(store, cluster, request, () =>
-        traceDisk(trace, acceptor.accept(request, nodeId))
-      )
+      return accept(request, origin)
     },
     askBallots: async (request) => ({
       kind: 'ballots',
@@ -290,14 +291,16 @@ function operatorHandlersOf(
 }
 
 /** Stores a large object once the disk has caught up. Its reservation bounds the requests that wait here. */
-function afterBacklog<Stored>(
+function afterBacklog<Sent extends { readonly object: Uint8Array }, Stored>(
   store: Store,
   cluster: ClusterState,
-  request: { readonly object: Uint8Array },
-  write: () => Promise<Stored>
-): Promise<Stored> {
-  if (!store.mustWait(request.object.length)) return write()
-  return inSameEpoch(cluster, store.written(), () => afterBacklog(store, cluster, request, write))
+  write: (request: Sent, origin: RequestOrigin) => Promise<Stored>
+): typeof write {
+  const waiting: typeof write = (request, origin) =>
+    store.mustWait(request.object.length)
+      ? inSameEpoch(cluster, store.written(), waiting.bind(null, request, origin))
+      : write(request, origin)
+  return waiting
 }
 
 /** Writes after a wait. Errors: `not_ready` if the ring has changed meanwhile. */

@@ -161,9 +161,14 @@ export class MerkleTrees implements RowWatcher {
     tree.isProven = true
   }
 
-  /** Replaces a row in its leaf. `before` and `after` are its object hashes, or null if it is absent. */
-  change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): void {
-    if (before === null && after === null) return
+  /** Replaces a row in its leaf. `before` and `after` are its object hashes, or null if it is absent. See `RowWatcher.change`. */
+  change(
+    key: ObjectKey,
+    before: Uint8Array | null,
+    after: Uint8Array | null,
+    digestBefore: Uint8Array | null = null
+  ): Uint8Array | null {
+    if (before === null && after === null) return null
     const { partition, leaf } = this.leafOf(key)
     // A row with an unchanged hash is recorded too. A damaged log may keep it and lose the batch that first wrote it.
     this.journal.note(partition, leaf)
@@ -171,9 +176,9 @@ export class MerkleTrees implements RowWatcher {
       for (const observer of this.observers) {
         if (contains(observer, partition, leaf)) observer.rewritten?.(leaf)
       }
-      return
+      return null
     }
-    const removed = before === null ? null : this.entryDigest(key.row, before)
+    const removed = before === null ? null : (digestBefore ?? this.entryDigest(key.row, before))
     const added = after === null ? null : this.entryDigest(key.row, after)
     this.of(partition).change(leaf, removed, added)
     if (before === null) this.filters.noteNewKey(partition, key.row)
@@ -184,6 +189,7 @@ export class MerkleTrees implements RowWatcher {
     for (const observer of this.observers) {
       if (contains(observer, partition, leaf)) observer.changed(key, leaf, removed, added)
     }
+    return added
   }
 
   mayHold(row: Buffer): boolean {

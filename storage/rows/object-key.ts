@@ -1,3 +1,4 @@
+import { uint32At } from '../../core/bytes.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { ringPositionOf } from '../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from './keys.ts'
@@ -19,12 +20,13 @@ const consistentLength = arcLength / 4
  */
 export function keyOf(bucket: Uint8Array, key: Uint8Array): ObjectKey {
   const position = ringPositionOf(nameBytesOf(bucket), key)
-  const hash = position.readUInt32BE(0)
+  const hash = uint32At(position, 0)
   const offset = hash % arcLength
   const isConsistent = typeOf({ bucket }) === 'consistent'
   const from = isConsistent ? 0 : consistentLength
   const to = isConsistent ? consistentLength : arcLength
-  position.writeUInt32BE(hash - offset + from + Math.floor((offset * (to - from)) / arcLength))
+  const moved = hash - offset + from + Math.floor((offset * (to - from)) / arcLength)
+  for (let i = 0; i < 4; i++) position[i] = moved >>> (24 - 8 * i)
   return makeObjectKey(position, bucket, key)
 }
 

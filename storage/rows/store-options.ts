@@ -53,8 +53,16 @@ export interface StoreEvents {
 
 /** Observes objects synchronously. The changes that it returns join the same batch. */
 export interface RowWatcher {
-  /** Receives the row's object hashes. Null means missing or damaged. */
-  change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): void
+  /**
+   * Receives the row's object hashes. Null means missing or damaged. It may return a digest of the new row, and may get that back with the
+   * row's next change, for the time of the call.
+   */
+  change(
+    key: ObjectKey,
+    before: Uint8Array | null,
+    after: Uint8Array | null,
+    digestBefore: Uint8Array | null
+  ): Uint8Array | null
   /** Returns false only if the object certainly has no row. */
   mayHold(rowKey: Buffer): boolean
   /** A scan has skipped blocks in this range. */

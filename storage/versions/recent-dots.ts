@@ -1,4 +1,4 @@
-import { asBuffer } from '../../core/bytes.ts'
+import { uint32At } from '../../core/bytes.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 
 const placesByDefault = 1 << 17
@@ -46,10 +46,10 @@ export class RecentDots {
   }
 
   #placeOf(ringPosition: Uint8Array): number {
-    return asBuffer(ringPosition).readUInt32LE(placeOffset) % this.#tags.length
+    return uint32At(ringPosition, placeOffset) % this.#tags.length
   }
 }
 
 function tagOf(ringPosition: Uint8Array): number {
-  return asBuffer(ringPosition).readUInt32LE(tagOffset)
+  return uint32At(ringPosition, tagOffset)
 }

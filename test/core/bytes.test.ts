@@ -152,3 +152,17 @@ test('48-bit numbers sort like their bytes', async () => {
     lawRuns(300)
   )
 })
+
+test('a reader returns each text as it was written, whichever similar ones came before it', async () => {
+  const text = fc.string({ unit: fc.constantFrom('a', 'b', 'é', 'Ã', '©'), maxLength: 3 })
+  await fc.assert(
+    fc.property(fc.array(text), (texts) => {
+      for (const one of texts) {
+        const reader = new ByteReader(new ByteWriter().latin1(one).string(one).finish())
+        assert.deepEqual([reader.latin1(one.length), reader.string()], [one, one])
+      }
+    })
+  )
+  assert.equal(new ByteReader(Buffer.of(0xe9)).latin1(1), 'é')
+  assert.throws(() => new ByteReader(Buffer.of(1, 0xe9)).string(), DecodeError)
+})

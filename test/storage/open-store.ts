@@ -45,7 +45,7 @@ let lastSeed = 0
 /** The options of a store that has no trees, and whose keys have arbitrary ring positions. */
 export const withoutTrees: Pick<StoreOptions, 'trees' | 'keyOf'> = {
   trees: {
-    change() {},
+    change: () => null,
     mayHold: () => true,
     noteUnreadable() {},
     distrust: () => [],
@@ -81,7 +81,10 @@ export async function openStore(
     ...withoutTrees,
     trees: {
       ...withoutTrees.trees,
-      change: (key) => written.add(key.id),
+      change: (key) => {
+        written.add(key.id)
+        return null
+      },
       mayHold: (row) => !store.isNew || written.has(row.toString('latin1'))
     },
     events: {

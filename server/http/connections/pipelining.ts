@@ -74,7 +74,7 @@ export function afterEarlierRequests(
 function begin(response: ServerResponse, start: () => void): void {
   const connection = connectionOf(response.req.socket)
   connection.response = response
-  response.once('close', () => {
+  response.on('close', () => {
     connection.arrival.noteIfComplete()
     // The next pipelined request begins before this event.
     if (connection.response === response) connection.response = null

@@ -34,14 +34,14 @@ function timeOf(field: string, text: string): number {
 }
 
 export function decodeValue(base64: string, what: string): Buffer {
-  const bytes = Buffer.from(base64, 'base64')
-  if (withoutPadding(bytes.toString('base64')) === withoutPadding(base64)) return bytes
+  const padded = base64.padEnd(4 * Math.ceil(base64.length / 4), '=')
+  const bytes = Buffer.allocUnsafe(Buffer.byteLength(padded, 'base64'))
+  try {
+    // The decoder skips white space, and then writes too few bytes.
+    if (bytes.setFromBase64(padded, { lastChunkHandling: 'strict' }).written === bytes.length)
+      return bytes
+  } catch {
+    // The message below says all that the decoder knows.
+  }
   throw badBody(`the value of ${what} is not base64`)
-}
-
-/** Removes the padding of base64. The expression `/=+$/` would take quadratic time on hostile input. */
-function withoutPadding(base64: string): string {
-  let end = base64.length
-  while (base64[end - 1] === '=') end--
-  return base64.slice(0, end)
 }

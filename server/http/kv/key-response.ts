@@ -74,9 +74,7 @@ export function writeResponse(call: HttpCall, reply: WriteReply | IncrementReply
       if (AnnealError.from(thrown).code !== 'overloaded') throw thrown
     }
   }
-  const headers = quorumHeaders(reply)
-  headers['x-coordinator'] = coordinator
-  headers['etag'] = `"${reply.etag}"`
+  const headers = quorumHeaders(reply, { 'x-coordinator': coordinator, etag: `"${reply.etag}"` })
   addExpiry(headers, reply.expiresAtMs)
   if (!('value' in reply)) return { status: 204, headers, body: null }
   const body = [Buffer.from(String(reply.value))]
@@ -156,8 +154,9 @@ function base64LengthOf(bytes: number): number {
   return Math.ceil((bytes * 4) / 3)
 }
 
-function quorumHeaders(result: KeyView | WriteReply): ResponseHeaders {
-  const headers: ResponseHeaders = { 'x-replicas': `${result.answered}/${result.asked}` }
+/** Adds to `headers`. */
+function quorumHeaders(result: KeyView | WriteReply, headers: ResponseHeaders): ResponseHeaders {
+  headers['x-replicas'] = `${result.answered}/${result.asked}`
   if (result.context) headers['causal-context'] = result.context
   if (result.revision) headers['x-revision'] = String(result.revision)
   if (result.hinted > 0) headers['x-hinted'] = String(result.hinted)
@@ -165,13 +164,13 @@ function quorumHeaders(result: KeyView | WriteReply): ResponseHeaders {
 }
 
 function readHeaders(view: KeyView): ResponseHeaders {
-  const headers = quorumHeaders(view)
-  // A cache may store only a single value. See `allowStoring`.
-  headers['cache-control'] = 'no-store'
-  // A value may be a web page. It must not run scripts in the browser of an operator who opens it.
-  headers['content-security-policy'] = 'sandbox'
-  headers['x-content-type-options'] = 'nosniff'
-  return headers
+  return quorumHeaders(view, {
+    // A cache may store only a single value. See `allowStoring`.
+    'cache-control': 'no-store',
+    // A value may be a web page. It must not run scripts in the browser of an operator who opens it.
+    'content-security-policy': 'sandbox',
+    'x-content-type-options': 'nosniff'
+  })
 }
 
 /** Lets a cache store a single value. The cache must revalidate it, or it would ignore the `Causal-Context` of a read. */

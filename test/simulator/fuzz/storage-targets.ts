@@ -55,7 +55,7 @@ async function rowsOf(seed: string): Promise<readonly Buffer[]> {
     const localActor = random.chance(0.5) ? Buffer.from(random.bytes(14)).toString('latin1') : null
     const objectBytes = encodeObject(versions, 'row')
     const row = { versions, localActor, objectHash: hashObject(versions), objectBytes }
-    return encodeRow(objectKey.row, row)
+    return encodeRow(objectKey.row, row, row.objectHash)
   })
   return mostlySmall(rows)
 }
@@ -70,7 +70,10 @@ export async function rowTarget(seed: string): Promise<FuzzTarget> {
     const moved = attempt(() => decodeRow(otherKey.row, input), 'decode error')
     mustHold(!moved.ok, 'a row is not read under another key')
     if (!row.ok) return 'refused'
-    mustHold(equalBytes(encodeRow(objectKey.row, row.value), input), 'a row has one encoding')
+    mustHold(
+      equalBytes(encodeRow(objectKey.row, row.value, row.value.objectHash), input),
+      'a row has one encoding'
+    )
     return 'accepted'
   }
   return { name: 'row', corpus, donors: corpus, mutate: mutateBytes, run }
@@ -93,7 +96,10 @@ export async function rowContentTarget(seed: string): Promise<FuzzTarget> {
     mustHold(equalBytes(decodeSealed(objectKey.row, sealed), input), 'sealed rows come back')
     const row = attempt(() => decodeWholly(sealed), 'decode error')
     if (!row.ok) return 'refused'
-    mustHold(equalBytes(encodeRow(objectKey.row, row.value), sealed), 'a row has one encoding')
+    mustHold(
+      equalBytes(encodeRow(objectKey.row, row.value, row.value.objectHash), sealed),
+      'a row has one encoding'
+    )
     return 'accepted'
   }
   return { name: 'row-content', corpus, donors: corpus, mutate: mutateBytes, run }

@@ -100,7 +100,7 @@ describe('round trips', () => {
     await fc.assert(
       fc.property(objects, fc.option(actors), (versions, localActor) => {
         const row = rowOf(versions, localActor)
-        const decoded = decodeRow(rowKey, encodeRow(rowKey, row))
+        const decoded = decodeRow(rowKey, encoded(row))
         assert.equal(decoded.localActor, localActor)
         assert.ok(equalBytes(decoded.objectHash, row.objectHash))
         assert.ok(equalBytes(decoded.objectBytes, row.objectBytes))
@@ -170,7 +170,7 @@ describe('corrupt bytes', () => {
   test('of a row are always noticed', async () => {
     await fc.assert(
       fc.property(objects, fc.option(actors), mutations, (versions, localActor, spoil) => {
-        const bytes = encodeRow(rowKey, rowOf(versions, localActor))
+        const bytes = encoded(rowOf(versions, localActor))
         const corrupt = mutate(bytes, spoil)
         if (equalBytes(corrupt, bytes)) return
         assert.throws(() => decodeRow(rowKey, corrupt), DecodeError)
@@ -306,7 +306,7 @@ test('an impossible counter is refused', () => {
 })
 
 test('the checksum of a row covers its key: a row under another key is refused', () => {
-  const bytes = encodeRow(rowKey, rowOf([], null))
+  const bytes = encoded(rowOf([], null))
   const other = makeObjectKey(Buffer.alloc(8, 1), Buffer.from('b'), Buffer.from('l')).row
   assert.throws(() => decodeRow(other, bytes), DecodeError)
 })
@@ -325,4 +325,8 @@ function withoutMissingValue(version: Version): Version {
   return version.value === null && !version.tombstone
     ? { ...version, value: Buffer.alloc(0) }
     : version
+}
+
+function encoded(row: ReturnType<typeof rowOf>) {
+  return encodeRow(rowKey, row, row.objectHash)
 }

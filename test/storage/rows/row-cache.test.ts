@@ -32,6 +32,27 @@ const step = fc.record({
 })
 
 describe('a row cache', () => {
+  test('returns the digest of the latest bytes or nothing', async () => {
+    let hits = 0
+    await fc.assert(
+      fc.property(fc.array(fc.tuple(step, fc.boolean()), { minLength: 200 }), (steps) => {
+        const cache = new RowCache(8000)
+        const digests = new Map<number, Buffer | null>()
+        for (const [{ kind, key, length, fill }, hasDigest] of steps) {
+          const digest = hasDigest && kind === 'set' ? Buffer.alloc(16, fill) : null
+          if (kind === 'set') cache.set(rowKey(key), Buffer.alloc(length, 255))
+          if (kind === 'delete') cache.delete(rowKey(key))
+          if (kind !== 'get') digests.set(key, digest)
+          if (digest !== null) cache.setDigest(rowKey(key), digest)
+          const isCached = cache.get(rowKey(key)) !== undefined
+          assert.deepEqual(cache.digestOf(rowKey(key)), (isCached && digests.get(key)) || null)
+          if (kind === 'get' && isCached && digests.get(key)) hits++
+        }
+      })
+    )
+    assert.ok(hits > 0)
+  })
+
   test('returns the latest bytes or nothing', async () => {
     await fc.assert(
       fc.property(
@@ -72,7 +93,8 @@ describe('a row cache', () => {
   })
 
   test('a row that grows by three writers evicts no other', () => {
-    const cache = new RowCache(64 * 1024)
+    // The rows fill the cache.
+    const cache = new RowCache(66 * 1024)
     const keys = Array.from({ length: 135 }, (_, i) => spreadKey(i))
     for (const key of keys) cache.set(key, Buffer.alloc(380))
     const localActorBytes = 14
