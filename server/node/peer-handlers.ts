@@ -127,7 +127,13 @@ function coordinatorHandlersOf(
   requests: Requests,
   lifecycle: Lifecycle
 ): HandlersOf<
-  'stamp' | 'coordinate' | 'coordinateRead' | 'listKeys' | 'sharedTable' | 'countBuckets'
+  | 'stamp'
+  | 'coordinate'
+  | 'coordinateRead'
+  | 'listKeys'
+  | 'digestKeys'
+  | 'sharedTable'
+  | 'countBuckets'
 > {
   const coordinators = () => {
     if (lifecycle.isReady) return requests
@@ -138,6 +144,7 @@ function coordinatorHandlersOf(
     coordinate: (request, origin) => coordinators().writes.writeForPeer(request, origin),
     coordinateRead: (request, { trace }) => coordinators().reads.readForPeer(request, trace),
     listKeys: (request, { nodeId }) => requests.listKeys(request, nodeId),
+    digestKeys: (request, { nodeId }) => requests.listKeys(request, nodeId),
     sharedTable: (request) => requests.sharedTables.answer(request),
     countBuckets: (request, { nodeId }) => requests.countBuckets(request, nodeId)
   }

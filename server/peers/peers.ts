@@ -87,7 +87,8 @@ export class Peers {
     const isForClients =
       keepsTimeout || options?.isAwaited || cluster.ring.replication.has(unnamedRegion)
     // Outside the circle, the failure detector uses responses instead of pings. Only a listing needs the hints of such a peer.
-    const needsPings = cluster.isInCircle(id) || body.kind === 'listKeys'
+    const needsPings =
+      cluster.isInCircle(id) || body.kind === 'listKeys' || body.kind === 'digestKeys'
     const nowMs = this.#nowMs
     if (!needsPings) remote.unansweredSinceMs ??= nowMs
     if (!remote.hasRequests) remote.quietSinceMs = nowMs

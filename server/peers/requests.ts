@@ -92,6 +92,7 @@ export const requestTable = {
   peerCheck:      { channel: 'small',  epoch: 'throughout', repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'peer_check' },
   inspect:        { channel: 'small',  epoch: 'throughout', repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'admin' },
   listKeys:       { channel: 'bulk',   epoch: 'throughout', repeat: true,  client: true,  onKeys: true,  toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'read' },
+  digestKeys:     { channel: 'bulk',   epoch: 'throughout', repeat: true,  client: true,  onKeys: true,  toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'read' },
   countBuckets:   { channel: 'bulk',   epoch: 'throughout', repeat: true,  client: false, onKeys: false, toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'admin' },
   coordinateRead: { channel: 'small',  epoch: 'onArrival',  repeat: true,  client: true,  onKeys: true,  toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'read' },
   stamp:          { channel: 'small',  epoch: 'onArrival',  repeat: true,  client: true,  onKeys: true,  toReplica: false, confirms: false, forwarded: false, whileEmpty: false, cause: 'write' },
@@ -244,7 +245,7 @@ export type StoreHintRequest = Body<'storeHint'>
 /** Either step of a forwarded write. */
 export type ForwardedWrite = Body<'stamp' | 'coordinate'>
 export type Inspected = Body<'inspected'>
-export type ListKeysRequest = Body<'listKeys'>
+export type ListKeysRequest = Body<'listKeys' | 'digestKeys'>
 export type KeysListed = Body<'keysListed'>
 export type PeerCheckRequest = Body<'peerCheck'>
 export type OverviewRequest = Body<'askStatus'> | Body<'askLoad'>

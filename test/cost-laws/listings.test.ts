@@ -57,8 +57,12 @@ for (const nodes of [3, 6]) {
     const sent: { atMs: number; kind: string; objects: number }[] = []
     const ask = node.peers.request.bind(node.peers)
     const recording: typeof ask = (id, channel, body, timeoutMs, onOutcome, options) => {
-      const one = { atMs: cluster.time.nowMs, kind: body.kind, objects: 0 }
-      if (/^(listKeys|read|coordinateRead)$/.test(body.kind)) sent.push(one)
+      const one = {
+        atMs: cluster.time.nowMs,
+        kind: body.kind.replace('digest', 'list'),
+        objects: 0
+      }
+      if (/^(listKeys|digestKeys|read|coordinateRead)$/.test(body.kind)) sent.push(one)
       const noting: typeof onOutcome = (outcome) => {
         const { keys = [] } = outcome as Partial<KeysListed>
         one.objects = keys.filter(({ object }) => object.length > 0).length
@@ -128,7 +132,9 @@ for (const type of ['siblings', 'consistent'] as const) {
       const kinds = sent.calls.map((call) => call.arguments[2].kind)
       return {
         entries,
-        kinds: kinds.filter((kind) => /^(listKeys|read|coordinateRead|propose)$/.test(kind))
+        kinds: kinds.filter((kind) =>
+          /^(listKeys|digestKeys|read|coordinateRead|propose)$/.test(kind)
+        )
       }
     }
     const [names, details] = [await requestsOf(false), await requestsOf(true)]
@@ -182,7 +188,7 @@ it('a peer sends the keys of a page only if its digest differs', async () => {
   const sentKeys = async () => {
     asked.resetCalls()
     const { keys } = await list()
-    const calls = asked.calls.filter((call) => call.arguments[2].kind === 'listKeys')
+    const calls = asked.calls.filter((call) => /^(list|digest)Keys$/.test(call.arguments[2].kind))
     const answers = (await Promise.all(calls.map(({ result }) => result))) as KeysListed[]
     return { listed: keys.length, sent: answers.map((answer) => answer.keys.length) }
   }

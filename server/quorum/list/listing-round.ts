@@ -107,6 +107,8 @@ export class ListingRound {
   #openPolls = 0
   #timer: TimerHandle | null = null
   #speculation: TimerHandle | null = null
+  /** Starts the time after which the nodes that were asked first are late. */
+  #planSpeculation = (): void => {}
   /** Resolves when the nodes that were asked first are late. */
   readonly #late = Promise.withResolvers<ReadFailure>()
   #isDone = false
@@ -275,11 +277,15 @@ export class ListingRound {
     this.#openPolls++
     first.forEach(ask)
     if (first.length === all.length) return
-    const delayMs = Math.min(latencies.speculationDelayMs(all, first), deadline.leftMs / 2)
-    this.#speculation = timers.set(() => {
-      this.#late.resolve('timeout')
-      all.forEach(ask)
-    }, delayMs)
+    this.#planSpeculation = () => {
+      const delayMs = Math.min(latencies.speculationDelayMs(all, first), deadline.leftMs / 2)
+      timers.clear(this.#speculation)
+      this.#speculation = timers.set(() => {
+        this.#late.resolve('timeout')
+        all.forEach(ask)
+      }, delayMs)
+    }
+    this.#planSpeculation()
   }
 
   /** Orders nodes as a read does. Equal ones begin after this node, so that the coordinators ask different peers. */
@@ -377,7 +383,6 @@ export class ListingRound {
       hintsFor: [],
       withDead,
       withDetails,
-      digestOnly: false,
       senders: wantsValues || withDetails ? senders : [],
       objectBytes: wantsValues ? Math.ceil(share * roundObjectBytesMax) : 0,
       // The rest of the time is for the waits in the queues, and for the keys that must be read.
@@ -403,12 +408,14 @@ export class ListingRound {
     message: ListKeysRequest,
     twin: Promise<Answer>
   ): Promise<Answer> {
-    const answer = await this.#ask(node, { ...message, digestOnly: true })
+    const answer = await this.#ask(node, { ...message, kind: 'digestKeys' })
     if (typeof answer !== 'object') return answer
     const other = await Promise.race([twin, this.#late.promise])
     if (typeof other === 'object' && equalBytes(digestOfRows(other), answer.digest))
       return { ...answer, keys: other.keys }
-    return this.#isDone ? 'failed' : this.#ask(node, message)
+    if (this.#isDone) return 'failed'
+    this.#planSpeculation()
+    return this.#ask(node, message)
   }
 
   /** Calls `done` once, never synchronously, unless the round has ended. */

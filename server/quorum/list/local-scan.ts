@@ -77,7 +77,7 @@ export async function scanLocal(
   const markBefore = (partition: number) =>
     before?.[partition] ?? Number(ring.holds(partition, selfId))
   const rows = await listRows(context, request, { range, limit, peer, serves: markBefore })
-  const content = request.digestOnly ? { keys: [], digest: digestOfRows(rows) } : null
+  const content = request.kind === 'digestKeys' ? { keys: [], digest: digestOfRows(rows) } : null
   const whole = { ...emptyAnswer, ...rows, ...content, servesAll: true }
   if (before === null && isSound()) return whole
   // A partition may have been found to be behind during the scan.
@@ -182,7 +182,7 @@ async function describeRows(
 /** Describes a loaded row. Returns null if the row has gone since the index was read. */
 function describeRow(
   { store, selfId, replicasOf }: CoordinatorContext,
-  { nowMs, withDead, withDetails, digestOnly, senders, objectBytes: wantedBytes }: ListKeysRequest,
+  { kind, nowMs, withDead, withDetails, senders, objectBytes: wantedBytes }: ListKeysRequest,
   key: ObjectKey,
   peer: string | null
 ): ListedRow | null {
@@ -195,7 +195,7 @@ function describeRow(
   // The hash is a view of the row, and would keep all of it in memory.
   listed.objectHash = isShort ? objectHash : new Uint8Array(objectHash)
   // A plain object is live and small, so a digest does without its versions.
-  if (digestOnly && isShort && isPlainObject(objectBytes)) {
+  if (kind === 'digestKeys' && isShort && isPlainObject(objectBytes)) {
     listed.live = true
     listed.smallBytes = objectBytes.length
     return listed

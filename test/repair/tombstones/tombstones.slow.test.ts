@@ -195,7 +195,6 @@ describe('tombstones in a simulated cluster', () => {
         senders: [],
         objectBytes: 0,
         withDetails: false,
-        digestOnly: false,
         workMs: 0
       } as const
       const outcome = await cluster.settle(cluster.nodeAt(0).peers.ask('n3', 'bulk', ask, 2000))

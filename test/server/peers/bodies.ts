@@ -306,7 +306,7 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record({ kind: kind('inspected'), state: text, object: bytes }, plain),
   fc.record(
     {
-      kind: kind('listKeys'),
+      kind: fc.oneof(kind('listKeys'), kind('digestKeys')),
       bucket: bytes,
       start: bytes,
       end: bytes,
@@ -318,7 +318,6 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       senders: fc.array(text, { maxLength: 3 }),
       objectBytes: uint32,
       withDetails: fc.boolean(),
-      digestOnly: bool,
       workMs: uint32
     },
     plain

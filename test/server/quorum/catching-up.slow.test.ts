@@ -40,7 +40,7 @@ async function requestsToN3(cluster: SimCluster, work: () => Promise<unknown>) {
     if (to !== 'n3') return
     for (const { kind } of bodiesIn(bytes, about)) {
       if (kind === 'read') counts.reads++
-      if (kind === 'listKeys') counts.listings++
+      if (/^(list|digest)Keys$/.test(kind)) counts.listings++
       if (['coordinateRead', 'stamp', 'coordinate'].includes(kind)) counts.forwarded++
       if (kind === 'replicate') counts.writes++
     }

@@ -271,7 +271,7 @@ export const plainWriteScripts = {
         await stage.restart('A', disk)
         for (const on of 'AB') {
           assert.equal((await key.get(on, 'quorum')).state, 'found')
-          stage.hold((_from, to, kind) => to === 'C' && kind === 'listKeys')
+          stage.hold((_from, to, kind) => to === 'C' && /^(list|digest)Keys$/.test(kind))
           const how = { limit: 10, r: 'quorum', sloppy: false, timeoutMs: 5000 } as const
           const listing = listPage(stage.node(on), bucket, how)
           await stage.wait(1500)

@@ -117,7 +117,6 @@ describe('a listing in a simulated cluster', () => {
       senders: [],
       objectBytes: 0,
       withDetails: false,
-      digestOnly: false,
       workMs: 0,
       ...range,
       limit: 1000,
@@ -203,7 +202,9 @@ describe('a listing in a simulated cluster', () => {
       const listing = listPage(cluster.nodeAt(0), 'bucket', { r: 'all', timeoutMs: 100 })
       await assert.rejects(cluster.settle(listing), { code: 'timeout' })
     }
-    const scans = mock.calls.filter(({ arguments: [, , body] }) => body.kind === 'listKeys')
+    const scans = mock.calls.filter(({ arguments: [, , body] }) =>
+      /^(list|digest)Keys$/.test(body.kind)
+    )
     assert.ok(scans.length > 0)
     for (const scan of scans) assert.notEqual(scan.arguments[3], 0, 'the request has time left')
     await cluster.settle(committing)
@@ -289,7 +290,7 @@ describe('a listing in a simulated cluster', () => {
     const page = await cluster.settle(listPage(cluster.nodeAt(0), 'bucket', query))
     assert.deepEqual(page.keys, keys.slice(85, 90).reverse())
     const requests = asked.calls.filter(({ arguments: [, , { kind }] }) =>
-      /^(listKeys|read)$/.test(kind)
+      /^(listKeys|digestKeys|read)$/.test(kind)
     )
     assert.deepEqual(requests.map(({ arguments: [id] }) => id).sort(), ['n2', 'n3', 'n4', 'n5'])
     assert.ok(loaded.callCount() <= query.limit + 1)
@@ -351,7 +352,8 @@ describe('a listing in a simulated cluster', () => {
     const asked = t.mock.method(cluster.nodeAt(0).peers, 'ask').mock
     await list()
     assert.equal(
-      asked.calls.find(({ arguments: [, , { kind }] }) => kind === 'listKeys')?.arguments[0],
+      asked.calls.find(({ arguments: [, , { kind }] }) => /^(list|digest)Keys$/.test(kind))
+        ?.arguments[0],
       'n3'
     )
     cure()
