@@ -54,9 +54,10 @@ export class FlushGuard {
   }
 
   #track<T>(read: Promise<T>): Promise<T> {
-    const forget = () => this.#reads.delete(read)
-    this.#reads.add(read)
-    read.then(forget, forget)
+    const forget = (): boolean => this.#reads.delete(ended)
+    // A set keeps its deleted entries reachable until the next full collection, so it must not hold the rows.
+    const ended = read.then(forget, forget)
+    this.#reads.add(ended)
     return read
   }
 

@@ -107,8 +107,6 @@ export class ListingRound {
   #openPolls = 0
   #timer: TimerHandle | null = null
   #speculation: TimerHandle | null = null
-  /** Starts the time after which the nodes that were asked first are late. */
-  #planSpeculation = (): void => {}
   /** Resolves when the nodes that were asked first are late. */
   readonly #late = Promise.withResolvers<ReadFailure>()
   #isDone = false
@@ -253,6 +251,15 @@ export class ListingRound {
     const poll: ListingPoll = { heard, awaited, answers: new Map(), pending: new Set() }
     const asked = new Map<string, Promise<Answer>>()
     let isOpen = true
+    /** Starts the time after which the nodes that were asked first are late. */
+    const planSpeculation = () => {
+      const delayMs = Math.min(latencies.speculationDelayMs(all, first), deadline.leftMs / 2)
+      timers.clear(this.#speculation)
+      this.#speculation = timers.set(() => {
+        this.#late.resolve('timeout')
+        all.forEach(ask)
+      }, delayMs)
+    }
     const ask = (id: string) => {
       if (!isOpen || poll.pending.has(id) || poll.answers.has(id)) return
       poll.pending.add(id)
@@ -262,7 +269,9 @@ export class ListingRound {
       // A node that is asked later stands in for a late or failed one, so it must not wait for that one's keys.
       const mayCompare = first.length < all.length && first.includes(id)
       const twin = mayCompare ? asked.get(this.#twinOf(id, first)) : undefined
-      const answering = twin ? this.#askForDigest(id, message, twin) : this.#ask(id, message)
+      const answering = twin
+        ? this.#askForDigest(id, message, twin, planSpeculation)
+        : this.#ask(id, message)
       asked.set(id, answering)
       this.#receive(id, answering, (answer) => {
         if (!isOpen) return
@@ -276,16 +285,7 @@ export class ListingRound {
     }
     this.#openPolls++
     first.forEach(ask)
-    if (first.length === all.length) return
-    this.#planSpeculation = () => {
-      const delayMs = Math.min(latencies.speculationDelayMs(all, first), deadline.leftMs / 2)
-      timers.clear(this.#speculation)
-      this.#speculation = timers.set(() => {
-        this.#late.resolve('timeout')
-        all.forEach(ask)
-      }, delayMs)
-    }
-    this.#planSpeculation()
+    if (first.length < all.length) planSpeculation()
   }
 
   /** Orders nodes as a read does. Equal ones begin after this node, so that the coordinators ask different peers. */
@@ -406,7 +406,8 @@ export class ListingRound {
   async #askForDigest(
     node: string,
     message: ListKeysRequest,
-    twin: Promise<Answer>
+    twin: Promise<Answer>,
+    onAskedAgain: () => void
   ): Promise<Answer> {
     const answer = await this.#ask(node, { ...message, kind: 'digestKeys' })
     if (typeof answer !== 'object') return answer
@@ -414,7 +415,7 @@ export class ListingRound {
     if (typeof other === 'object' && equalBytes(digestOfRows(other), answer.digest))
       return { ...answer, keys: other.keys }
     if (this.#isDone) return 'failed'
-    this.#planSpeculation()
+    onAskedAgain()
     return this.#ask(node, message)
   }
 
