@@ -5,6 +5,7 @@ import { documentDueMs, dueTimeOf } from '../../storage/rows/due-index.ts'
 import {
   type DueEntry,
   type DueKind,
+  dueKinds,
   dueRange,
   dueRowKey,
   type ObjectKey,
@@ -14,7 +15,6 @@ import type { Row } from '../../storage/rows/row-codec.ts'
 import { rowUncached } from '../../storage/rows/row-loader.ts'
 import type { NewRow } from '../../storage/rows/row-operations.ts'
 import type { Store } from '../../storage/rows/store.ts'
-import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import {
   isLive,
   type Version,
@@ -32,8 +32,6 @@ export interface TombstoneCollectorOptions extends CollectionRuleOptions {
   readonly writeFirstCheckpoint: (partition: number) => void
   /** The cluster's time, or 0 while it is unconfirmed. */
   readonly agreedMs: () => number
-  /** How long the receipts of a consistent key are kept after its last command. */
-  readonly receiptsKeptMs: number
   readonly partitions: number
   readonly isReplica: (partition: number) => boolean
   /** Called for each dead version, before its removal is staged. */
@@ -60,8 +58,6 @@ interface IndexQueue {
   readonly kind: DueKind
   /** An entry is due this long after its time. */
   readonly delayMs: number
-  /** Whether the queue handles the entry of this key. */
-  readonly takes: (key: ObjectKey) => boolean
   /**
    * Each entry before this time is in `backlog` or in a planned visit. Scans start here, so that they need not step over
    * the deletion markers that LevelDB keeps for the collected entries.
@@ -104,8 +100,7 @@ export class TombstoneCollector {
   readonly counters = { added: 0, visited: 0, expired: 0, collected: 0 }
   readonly #options: TombstoneCollectorOptions
   readonly #queues: Readonly<Record<DueKind, IndexQueue>>
-  /** The queues in the order in which a round handles them. */
-  readonly #order: readonly IndexQueue[]
+  /** A round handles the due expiries, then the due tombstones, and then the due receipts. */
   #round: Round | null = null
   /** The value of `expiredBeforeMs` when the round began. */
   #roundFromMs = 0
@@ -118,20 +113,14 @@ export class TombstoneCollector {
 
   constructor(options: TombstoneCollectorOptions) {
     this.#options = options
-    const queue = (kind: DueKind, delayMs: number, takes = (_: ObjectKey) => true): IndexQueue => {
-      return { kind, delayMs, takes, frontierMs: 0, nextMs: 0, backlog: new DueBacklog() }
+    const queue = (kind: DueKind, delayMs: number): IndexQueue => {
+      return { kind, delayMs, frontierMs: 0, nextMs: 0, backlog: new DueBacklog() }
     }
     this.#queues = {
       expiry: queue('expiry', 0),
       tombstone: queue('tombstone', options.graceMs),
       receipts: queue('receipts', 0)
     }
-    // The index has the tombstone of a consistent key under the end of its receipts. Its grace period has begun before
-    // that, so it gets an earlier visit. The usual queue still counts the tombstones that stay.
-    const earlyMs = Math.max(0, options.graceMs - options.receiptsKeptMs)
-    const early = queue('tombstone', earlyMs, (key) => typeOf(key) === 'consistent')
-    const { expiry, tombstone, receipts } = this.#queues
-    this.#order = [expiry, ...(earlyMs < options.graceMs ? [early] : []), tombstone, receipts]
     options.store.dueIndex.onAdded = (entry) => this.#noteAdded(entry)
   }
 
@@ -187,14 +176,14 @@ export class TombstoneCollector {
       }
       const { queue, visits } = this.#round
       const [visit] = visits
-      const next = this.#order[this.#order.indexOf(queue) + 1]
+      const nextKind = dueKinds[dueKinds.indexOf(queue.kind) + 1]
       if (visit !== undefined) {
-        left -= await this.#visitSlice(queue, visit, Math.min(left, entriesAtOnceMax))
+        left -= await this.#visitSlice(visit, Math.min(left, entriesAtOnceMax))
         if (visit.from !== null) continue
         if (visit.partitions === null) await this.#findNext(queue)
         visits.shift()
-      } else if (next !== undefined) {
-        this.#round = this.#plan(next)
+      } else if (nextKind !== undefined) {
+        this.#round = this.#plan(this.#queues[nextKind])
       } else {
         this.#round = null
         return true
@@ -205,12 +194,10 @@ export class TombstoneCollector {
 
   /** Makes sure that a new index entry is visited, even if it lies behind the frontier. */
   #noteAdded(entry: DueEntry): void {
+    const queue = this.#queues[entry.kind]
     if (!this.#isChangingRow) this.counters.added++
-    for (const queue of this.#order) {
-      if (queue.kind !== entry.kind || !queue.takes(entry.key)) continue
-      if (entry.timeMs < queue.frontierMs) this.#waitOf(queue, entry).hasUnjudged = true
-      else queue.nextMs = Math.min(queue.nextMs, entry.timeMs)
-    }
+    if (entry.timeMs < queue.frontierMs) this.#waitOf(entry).hasUnjudged = true
+    else queue.nextMs = Math.min(queue.nextMs, entry.timeMs)
   }
 
   /** Plans visits to the spans whose wait is over, and to the entries that have become due. It moves the frontier past those. */
@@ -259,11 +246,11 @@ export class TombstoneCollector {
       from = next
     }
     const isEmpty = queue.backlog.isEmpty && queue.nextMs === Infinity
-    if (isEmpty && queue === this.#queues.tombstone) store.dueIndex.noteNoTombstones()
+    if (isEmpty && queue.kind === 'tombstone') store.dueIndex.noteNoTombstones()
   }
 
   /** Visits the next entries of a range. Resolves with their number, and with at least 1, so that every slice counts as work. */
-  async #visitSlice(queue: IndexQueue, visit: IndexVisit, limit: number): Promise<number> {
+  async #visitSlice(visit: IndexVisit, limit: number): Promise<number> {
     const { store, endDocument, evictReceipts } = this.#options
     const { from, to } = visit
     // The previous slice was the last, and has failed after its scan.
@@ -272,10 +259,9 @@ export class TombstoneCollector {
     visit.from = next
     const entries = rows
       .map(({ key }) => parseDueRowKey(key))
-      .filter((entry) => queue.takes(entry.key))
       .filter((entry) => visit.partitions?.has(this.#partitionOf(entry)) ?? true)
     visit.firstMs = entries[0]?.timeMs ?? visit.firstMs
-    const outcomes = await Promise.allSettled(entries.map((entry) => this.#visit(queue, entry)))
+    const outcomes = await Promise.allSettled(entries.map((entry) => this.#visit(entry)))
     while (this.#documents.length > 0) {
       const keys = this.#documents.splice(0, documentsAtOnceMax)
       await Promise.allSettled(keys.map((key) => endDocument(key)))
@@ -287,39 +273,39 @@ export class TombstoneCollector {
   }
 
   /** Collects what is due in the entry's row, or deletes the entry if it is stale. After a failure, the entry waits in the backlog. */
-  async #visit(queue: IndexQueue, entry: DueEntry): Promise<void> {
+  async #visit(entry: DueEntry): Promise<void> {
     const { store } = this.#options
     try {
-      if (this.#dueAt(queue, entry) === null) return this.#postpone(queue, entry)
-      if (await store.withRows(entry.key, rowUncached, () => this.#collectRow(queue, entry))) return
+      if (this.#dueAt(entry) === null) return this.#postpone(entry)
+      if (await store.withRows(entry.key, rowUncached, () => this.#collectRow(entry))) return
       const systemRows = () => [{ key: dueRowKey(entry), bytes: 0 }]
       await store.withRows(entry.key, { row: true, systemRows }, () => this.#dropIfStale(entry))
     } catch (thrown) {
-      this.#postpone(queue, entry)
+      this.#postpone(entry)
       throw thrown
     }
   }
 
   /** The time of the entry's partition, or null if the entry is not due by that clock. */
-  #dueAt(queue: IndexQueue, entry: DueEntry): number | null {
+  #dueAt(entry: DueEntry): number | null {
     const nowMs = this.#nowMsOf(this.#partitionOf(entry))
-    const dueMs = entry.timeMs + queue.delayMs
+    const dueMs = entry.timeMs + this.#queues[entry.kind].delayMs
     return nowMs !== null && nowMs >= dueMs ? nowMs : null
   }
 
   /** Leaves an entry in the backlog without judging its row. */
-  #postpone(queue: IndexQueue, entry: DueEntry): void {
-    const wait = this.#waitOf(queue, entry)
+  #postpone(entry: DueEntry): void {
+    const wait = this.#waitOf(entry)
     wait.hasUnjudged = true
     wait.count++
   }
 
   /** Reduces the entry's row, which must be loaded. Returns false if the entry does not belong to that row. */
-  #collectRow(queue: IndexQueue, entry: DueEntry): boolean {
+  #collectRow(entry: DueEntry): boolean {
     const { store, watermarks } = this.#options
-    const nowMs = this.#dueAt(queue, entry)
+    const nowMs = this.#dueAt(entry)
     if (nowMs === null) {
-      this.#postpone(queue, entry)
+      this.#postpone(entry)
       return true
     }
     assert(this.#options.isReplica(this.#partitionOf(entry)), 'only a replica collects tombstones')
@@ -337,7 +323,7 @@ export class TombstoneCollector {
         return { next: this.#reduce(entry, current, nowMs, wait), result: true }
       })
       wait.count = 1
-      if (belongsTo(entry, row)) this.#waitOf(queue, entry).include(wait)
+      if (belongsTo(entry, row)) this.#waitOf(entry).include(wait)
       return result
     } finally {
       this.#isChangingRow = false
@@ -404,8 +390,8 @@ export class TombstoneCollector {
     if (dueMs <= nowMs) this.#documents.push(key)
   }
 
-  #waitOf(queue: IndexQueue, entry: DueEntry): CollectionWait {
-    return queue.backlog.waitOf(entry.timeMs, this.#partitionOf(entry))
+  #waitOf(entry: DueEntry): CollectionWait {
+    return this.#queues[entry.kind].backlog.waitOf(entry.timeMs, this.#partitionOf(entry))
   }
 
   /** The cluster's time. Null if nothing may be collected, because the time is unconfirmed or this node is no replica. */

@@ -17,7 +17,6 @@ import type { Requests } from '../data/open-requests.ts'
 import { MembershipAdmin } from '../membership/membership-admin.ts'
 import { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 import { BallotExchange } from '../paxos/catch-up/ballot-exchange.ts'
-import { receiptsKeptMs } from '../paxos/receipts.ts'
 import { ownRequest } from '../process/request-record.ts'
 import { mayHaveHints } from '../quorum/read/hint-holders.ts'
 import type { History } from '../status/history/history.ts'
@@ -61,7 +60,7 @@ interface Maintenance extends Pick<NodeRepair, 'tombstoneCollector' | 'droppedRo
 }
 
 interface RepairNeeds {
-  readonly ports: Pick<NodePorts, 'config' | 'timers' | 'random' | 'log' | 'receiptWindowMs'>
+  readonly ports: Pick<NodePorts, 'config' | 'timers' | 'random' | 'log'>
   readonly storage: NodeStorage
   readonly network: NodeNetwork
   readonly marks: PriorityMarks
@@ -343,7 +342,6 @@ function openTombstoneCollector({
     watermarks,
     agreedMs: () => clock.agreedMs(),
     graceMs: ports.config.tombstones.graceMs,
-    receiptsKeptMs: receiptsKeptMs(ports.receiptWindowMs),
     endDocument: requests.endDocument,
     evictReceipts: (keys) => requests.commands.evictOldReceipts(keys),
     mayHaveHints: (partition) => mayHaveHints(hintSources, partition, 'lww'),

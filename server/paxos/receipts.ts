@@ -27,11 +27,6 @@ const receiptsMax = { recent: 128, old: 8 }
 /** The collector's clock may be ahead of the next proposer's, which must refuse the ids of a collected key as too old. */
 const collectionMarginMs = 4 * clockSkewMsMax
 
-/** Returns how long a tombstone keeps its receipts after the latest command. */
-export function receiptsKeptMs(windowMs: number): number {
-  return windowMs + collectionMarginMs
-}
-
 /** The receipts of one key during a round. */
 export class Receipts {
   readonly #nowMs: number
@@ -100,7 +95,7 @@ export class Receipts {
     const latestMs = Math.max(horizonMs, ...kept.map(({ id }) => timeOfId(id)))
     return {
       bytes: encodeReceiptList({ horizonMs, entries: kept }),
-      keepUntilMs: latestMs + receiptsKeptMs(this.#windowMs)
+      keepUntilMs: latestMs + this.#windowMs + collectionMarginMs
     }
   }
 

@@ -197,7 +197,11 @@ class Life {
             keys: [...this.#workload.histories.keys()].slice(0, keysOfOtherMax),
             note: (text) => this.#faults.note(text)
           })
-    this.#healing = new HealingCheck({ cluster: this.#cluster, ...parameters.healing })
+    this.#healing = new HealingCheck({
+      cluster: this.#cluster,
+      intervalMs: parameters.healing.intervalMs,
+      receiptWindowMs: parameters.receiptWindowMs
+    })
     this.#documents = this.#createDocuments()
     this.#watchers = this.#createWatchers()
     this.#consistent = this.#createConsistentClients()

@@ -293,7 +293,6 @@ describe('collection', () => {
     const disk = database ?? (await memoryDatabase())
     const replica = await openReplica(disk, undefined, undefined, scheduleSave)
     const collection = new TombstoneCollector({
-      receiptsKeptMs: 0,
       endDocument: () => Promise.resolve(),
       evictReceipts: () => Promise.resolve(),
       mayHaveHints: () => false,

@@ -259,7 +259,6 @@ function collectionOf(
   given: Partial<TombstoneCollectorOptions> = {}
 ): TombstoneCollector {
   return new TombstoneCollector({
-    receiptsKeptMs: 0,
     endDocument: () => Promise.resolve(),
     evictReceipts: () => Promise.resolve(),
     mayHaveHints: () => false,

@@ -101,13 +101,13 @@ test('a write that returns no data is not followed by another round', async () =
   assert.deepEqual(rounds(), before)
 })
 
-test('the grace period of a tombstone and the window of its receipts overlap', async () => {
+test('a tombstone is collected after the window of its receipts and then the grace period', async () => {
   for (const graceMs of [receiptWindowMs / 2, 2 * receiptWindowMs]) {
     const settings = [`tombstones.graceMs=${graceMs}`, 'repair.intervalMs=2000']
     const cluster = await startCluster(settings)
     for (const text of ['SET deleted 1', 'DEL deleted']) await redis(cluster, text)
     const held = () => cluster.nodes.map((node) => keysWith('', node).length)
-    await cluster.time.advance(Math.max(graceMs, receiptWindowMs) - 2000)
+    await cluster.time.advance(receiptWindowMs + graceMs - 2000)
     assert.deepEqual(held(), [1, 1, 1])
     await cluster.time.advance(15_000)
     assert.deepEqual(held(), [0, 0, 0])

@@ -23,6 +23,7 @@ export interface HealingCheckOptions {
   readonly cluster: SimCluster
   /** The interval between anti-entropy rounds with one peer. */
   readonly intervalMs: number
+  readonly receiptWindowMs: number
 }
 
 interface Ended {
@@ -58,7 +59,7 @@ export class HealingCheck {
     // Between regions, most pairs prove only in the full round, and a second one passes those proofs on.
     const hasRegions = new Set(cluster.present.map(({ region }) => region)).size > 1
     const proofsMs = hasRegions ? 2 * fullRoundIntervals * intervalMs : 0
-    const left = await this.#within(limitMs + proofsMs, () => this.#dueTombstone())
+    const left = await this.#uncollected(limitMs + proofsMs)
     if (left !== null) return [{ invariant: 'collection', detail: left }]
     const stuck = await this.#within(limitMs, this.#watchRunningSessions())
     if (stuck !== null) return [{ invariant: 'convergence', detail: stuck }]
@@ -67,6 +68,20 @@ export class HealingCheck {
     if (sent !== null) return [{ invariant: 'silence', detail: sent }]
     // Verifying the trees comes second, because it would correct counts that are in doubt.
     return [...(await this.#derivedErrors(limitMs)), ...(await this.#treeErrors())]
+  }
+
+  /**
+   * Waits until the due tombstones are collected, or describes one that stays. Only a version with receipts gets more time
+   * than `limitMs`, because its grace period follows their window.
+   */
+  async #uncollected(limitMs: number): Promise<string | null> {
+    const { cluster, receiptWindowMs } = this.#options
+    const endMs = cluster.time.nowMs + limitMs + receiptWindowMs
+    const lacksReceipts = ({ acceptance }: Version): boolean => !acceptance?.receipts
+    return (
+      (await this.#within(limitMs, () => this.#dueTombstone(lacksReceipts))) ??
+      (await this.#within(endMs - cluster.time.nowMs, () => this.#dueTombstone(() => true)))
+    )
   }
 
   /** Waits until the key index and the counts of every node equal its rows. */
@@ -161,7 +176,7 @@ export class HealingCheck {
     return null
   }
 
-  #dueTombstone(): string | null {
+  #dueTombstone(isJudged: (version: Version) => boolean): string | null {
     const { cluster } = this.#options
     const graceMs = Math.max(...cluster.present.map(({ node }) => graceOf(node)))
     for (const { id, node, disk } of cluster.present) {
@@ -170,7 +185,7 @@ export class HealingCheck {
         const entry = Buffer.from(rowId, 'latin1')
         if (isMalformed(entry)) continue
         const key = parseDueRowKey(entry).key.id
-        for (const version of versionsInUse(disk, key)) {
+        for (const version of versionsInUse(disk, key).filter(isJudged)) {
           const diedMs = diesAtMs(version)
           if (diedMs === null) continue
           if (cluster.present.some((other) => ageOf(other, diedMs) < graceMs)) continue
