@@ -125,7 +125,7 @@ test('a replica refuses a large object that differs from its checksum', async (t
     (await cluster.settle(node.peers.ask(id, 'small', { ...sent, ...change }, 1000))).kind
   assert.equal(await kindOf({}), 'acknowledged')
   assert.equal(await kindOf({ object: flipped }), 'failure')
-  // A node of 0.8.0 sends no checksum.
+  // Without a checksum, the replica verifies the content hashes.
   assert.equal(await kindOf({ checksum: undefined }), 'acknowledged')
   assert.equal(await kindOf({ object: flipped, checksum: undefined }), 'failure')
 })

@@ -487,7 +487,7 @@ export type ListKeysRequest = Message<"anneal.peer.v1.ListKeysRequest"> & {
   withDead: boolean;
 
   /**
-   * The next three fields are set from feature level 3 on. A small live row comes with its object if the receiver is the first of its replicas in this list.
+   * A small live row comes with its object if the receiver is the first of its replicas in this list.
    *
    * @generated from field: repeated string senders = 9;
    */
@@ -548,7 +548,7 @@ export type KeysListed = Message<"anneal.peer.v1.KeysListed"> & {
   served: Uint8Array;
 
   /**
-   * From feature level 3 on, this replaces `served` if that would be 1 for all partitions of which the sender is a replica.
+   * This replaces `served` if that would be 1 for all partitions of which the sender is a replica.
    *
    * @generated from field: bool serves_all = 4;
    */
