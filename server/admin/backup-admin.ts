@@ -1,12 +1,11 @@
-import type { JobStatus } from '../../backup/job.ts'
 import type {
   CreateBackupRequest,
   Jobs,
   ReadBackupRequest,
   RestoreBackupRequest
 } from '../../backup/jobs.ts'
-import type { BackupList } from '../../backup/read/list-backups.ts'
 import type { RestoreRequest } from '../../backup/read/restore-order.ts'
+import type { BackupList, JobStatus } from '../../backup/schemas.ts'
 import { notReady } from '../../core/errors.ts'
 import { findById } from '../../core/lists.ts'
 import type { BackupsApi } from '../api/backups-api.ts'

@@ -1,3 +1,4 @@
+import type { ReportOf } from '../../core/report-of.ts'
 import type { RunRequest } from '../../repair/schedule/repair-runs.ts'
 import type { TreeReport } from '../../storage/merkle/trees-report.ts'
 import type { compactionSchema } from '../status/schemas.ts'
@@ -9,7 +10,6 @@ import type {
   repairSchema,
   runSchema
 } from './repair-schemas.ts'
-import type { ReportOf } from './report-of.ts'
 import type { inspectionSchema } from './status-schemas.ts'
 
 export type NodeRepairReport = ReportOf<typeof repairSchema>

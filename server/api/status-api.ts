@@ -1,8 +1,8 @@
+import type { ReportOf } from '../../core/report-of.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
 import type { ConfigReport } from '../config/config-report.ts'
 import type { ClusterDescription } from '../status/describe-cluster.ts'
 import type { ClusterLoad } from '../status/schemas.ts'
-import type { ReportOf } from './report-of.ts'
 import type { ringSchema, statusSchema } from './status-schemas.ts'
 
 /** The body of `GET /admin/status` without the overview of the cluster. */

@@ -373,7 +373,9 @@ export function describeMisplaced(id: string, advertised: string, recorded: stri
   return `node ${id} advertises ${advertised}, but its cluster has it at ${expected}. If the node has moved, stop the original and run \`anneal node set ${id} --peer ${advertised}\` against another member`
 }
 
+type PresentMember = Member & { readonly state: Exclude<Member['state'], 'removed' | 'left'> }
+
 /** Whether the member has neither left nor been removed. */
-export function isPresent({ state }: Member): boolean {
-  return state !== 'removed' && state !== 'left'
+export function isPresent(member: Member): member is PresentMember {
+  return member.state !== 'removed' && member.state !== 'left'
 }

@@ -13,15 +13,7 @@ import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
 import { hostNamesOf } from './membership-parts.ts'
 import type { ProgressAnswers } from './progress.ts'
 import { type DiskFacts, withoutIntactMajority } from './recovery.ts'
-
-/** What the plan says about one node. */
-interface Receiver {
-  readonly id: string
-  readonly host: string
-  readonly partitionsBefore: number
-  readonly partitionsAfter: number
-  readonly bytesIn: number
-}
+import type { PlannedNode } from './schemas.ts'
 
 /** The free space that a node needs for each byte that it receives. LevelDB needs the extra room to compact. */
 const diskHeadroom = 1.25
@@ -30,7 +22,7 @@ const diskHeadroom = 1.25
 export function dangersOf(
   parts: DiskFacts,
   proposal: Proposal,
-  nodes: readonly Receiver[],
+  nodes: readonly PlannedNode[],
   answers: ProgressAnswers
 ): string[] {
   const { ring } = parts.cluster
@@ -204,7 +196,7 @@ function indispensableRegions(before: Placement, { replication }: Placement): st
 
 /** Checks the nodes of one host. They share a disk, which must have room for all that they receive. */
 function receiverDangers(
-  nodes: readonly Receiver[],
+  nodes: readonly PlannedNode[],
   answers: ProgressAnswers,
   hosts: HostNames
 ): string[] {

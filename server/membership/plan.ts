@@ -2,8 +2,10 @@ import { assert } from '../../core/assert.ts'
 import { hash128 } from '../../core/hash.ts'
 import { idsOf, mapById, splitBy, sum, sumOf } from '../../core/lists.ts'
 import { sortedByKey } from '../../core/order.ts'
+import type { ReportOf } from '../../core/report-of.ts'
 import { namesThat } from '../../core/wording.ts'
-import { type ChangeStep, copiesOn, type Placement } from '../../ring/layout.ts'
+import type { ChangeStep } from '../../ring/layout.ts'
+import { copiesOn, type Placement } from '../../ring/layout.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { firstFilledFor, sourcesFor } from '../../ring/membership/sources.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
@@ -12,6 +14,7 @@ import { dangersOf } from './commit-safety-checks.ts'
 import type { MembershipParts } from './membership-parts.ts'
 import { reasonsForMoves } from './plan-reasons.ts'
 import { type ProgressAnswers, rowsIn } from './progress.ts'
+import type { PlannedNode, planSchema } from './schemas.ts'
 import { outgrownExpectedNodes, setupDangers } from './setup-dangers.ts'
 import { plannedSeconds } from './time-left.ts'
 
@@ -30,40 +33,9 @@ export type PlanParts = Pick<
   'cluster' | 'config' | 'clock' | 'backupTimes' | 'ballotCatchUps'
 >
 
-/** What a proposal would move, and its dangers. `planSchema` describes the fields. */
-export interface MembershipPlan {
-  readonly digest: string
+/** What a proposal would move, and its dangers. */
+export interface MembershipPlan extends ReportOf<typeof planSchema> {
   readonly changes: readonly ChangeStep[]
-  readonly removed: readonly string[]
-  readonly reasons: string[]
-  readonly moves: PlannedMove[]
-  readonly nodes: PlannedNode[]
-  readonly partitions: Pick<Shift, 'id' | 'before' | 'after'>[]
-  readonly etaSeconds: number
-  readonly warnings: string[]
-  readonly notes: string[]
-}
-
-interface PlannedMove {
-  /** Null if no replica of these partitions is left. */
-  readonly from: string | null
-  readonly to: string
-  readonly partitions: number
-  readonly rows: number
-  readonly bytes: number
-}
-
-interface PlannedNode {
-  readonly id: string
-  readonly host: string
-  readonly zone: string
-  readonly partitionsBefore: number
-  readonly partitionsAfter: number
-  readonly rowsIn: number
-  readonly bytesIn: number
-  readonly rowsOut: number
-  readonly bytesOut: number
-  readonly freeBytes: number | null
 }
 
 /** Works out the plan of a proposal from the sizes that the nodes have reported. */
@@ -200,7 +172,7 @@ function movesOf(
   proposal: Proposal,
   shifts: readonly Shift[],
   answers: ProgressAnswers
-): PlannedMove[] {
+): MembershipPlan['moves'] {
   return proposal.members.flatMap((member) => {
     const sourceOf = ({ id }: Shift) => {
       const sources = sourcesFor(ring, id, member)

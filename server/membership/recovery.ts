@@ -1,11 +1,13 @@
 import { AnnealError } from '../../core/errors.ts'
 import { distinct } from '../../core/lists.ts'
+import type { ReportOf } from '../../core/report-of.ts'
 import { amount, names } from '../../core/wording.ts'
 import { isMetBy, isVotingMajority, layoutMajority } from '../../ring/quorum.ts'
 import { allPartitions } from '../../ring/ring.ts'
 import { spread } from '../peers/spread-records.ts'
 import { type MembershipParts, reachableNodes } from './membership-parts.ts'
 import type { ProgressAnswers } from './progress.ts'
+import type { recoverySchema } from './schemas.ts'
 
 /** The parts of a node that tell which disks are intact. */
 export type DiskFacts = Pick<MembershipParts, 'cluster' | 'ballotCatchUps'>
@@ -14,14 +16,8 @@ export type DiskFacts = Pick<MembershipParts, 'cluster' | 'ballotCatchUps'>
 export type RecoveryParts = DiskFacts &
   Pick<MembershipParts, 'selfId' | 'peers' | 'health' | 'timers' | 'eras' | 'onRecovery' | 'log'>
 
-/** What `anneal recover` gives up. `recoverySchema` describes the fields. */
-export interface LossPlan {
-  readonly partitions: number[]
-  readonly unreachable: number[]
-  readonly down: string[]
-  readonly lost: string[]
-  readonly warnings: string[]
-}
+/** What `anneal recover` gives up. */
+export type LossPlan = ReportOf<typeof recoverySchema>
 
 const timeoutMs = 5000
 

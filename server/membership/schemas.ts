@@ -1,5 +1,6 @@
 import { Type } from 'typebox'
 import { membersMax, replicasMax } from '../../core/limits.ts'
+import type { ReportOf } from '../../core/report-of.ts'
 import {
   anyBoolean,
   anyInteger,
@@ -210,6 +211,8 @@ export const planSchema = Type.Object({
   warnings: Type.Array(text('A risk. A commit needs force if there is one')),
   notes: Type.Array(text('A risk that needs no force, such as one that exists already'))
 })
+
+export type PlannedNode = ReportOf<typeof planSchema>['nodes'][number]
 
 /** The body of a request that commits a plan. */
 export const commitSchema = Type.Object(

@@ -1,7 +1,7 @@
 import { ascending } from '../../core/order.ts'
+import type { ReportOf } from '../../core/report-of.ts'
 import { adviceIfDown, isoTime, optionalIsoTime } from '../../core/wording.ts'
-import { type ChangeStep, hasReached, type Layout } from '../../ring/layout.ts'
-import type { Member } from '../../ring/member.ts'
+import { hasReached, type Layout } from '../../ring/layout.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { isMoving, targetOf } from '../../ring/ring.ts'
@@ -10,6 +10,7 @@ import { isPresent } from '../cluster/cluster-state.ts'
 import { describeSlowness } from '../health/slowness.ts'
 import { hostNamesOf, type MembershipParts } from './membership-parts.ts'
 import type { Survey } from './phase-conditions.ts'
+import type { membershipSchema } from './schemas.ts'
 import { estimateChange, longFillSeconds } from './time-left.ts'
 
 const work = {
@@ -20,55 +21,10 @@ const work = {
 
 type StatusParts = Pick<MembershipParts, 'cluster' | 'peers' | 'health'>
 
-/** The members and the staged steps. `membershipSchema` describes the fields of this and the following types. */
-export interface MembersOverview {
-  readonly layout: number
-  readonly state: 'settled' | 'filling' | 'joint'
-  readonly replicas: number
-  readonly regions: Record<string, number>
-  readonly members: MemberStatus[]
-  readonly staged: readonly ChangeStep[]
-}
-
-export interface MembershipReport extends MembersOverview {
-  readonly change: RunningChange | null
-  readonly history: RecordedChange[]
-}
-
-interface MemberStatus
-  extends Pick<Member, 'id' | 'host' | 'state' | 'zone' | 'region' | 'weight'> {
-  readonly waiting: boolean
-  readonly up: boolean
-  readonly share: number
-}
-
-interface ChangeSummary {
-  readonly changes: readonly ChangeStep[]
-  readonly started: string
-  readonly rowsMoved: number
-  readonly bytesMoved: number
-}
-
-interface RunningChange extends ChangeSummary {
-  readonly phase: 'filling' | 'joint' | 'handover'
-  readonly partitions: { readonly done: number; readonly total: number; readonly waiting: number[] }
-  readonly progress: number
-  readonly etaSeconds: number | null
-  readonly waitingFor: AwaitedNode[]
-}
-
-interface AwaitedNode {
-  readonly node: string
-  readonly name?: string
-  readonly partitions: number
-  readonly reason: string
-}
-
-interface RecordedChange extends ChangeSummary {
-  readonly layout: number
-  readonly finished: string | null
-  readonly outcome: 'running' | 'completed' | 'cancelled' | 'superseded'
-}
+export type MembershipReport = ReportOf<typeof membershipSchema>
+/** The members and the staged steps. */
+export type MembersOverview = Omit<MembershipReport, 'change' | 'history'>
+type RunningChange = NonNullable<MembershipReport['change']>
 
 /** Describes the members and the staged steps, as this node knows them. */
 export function describeMembers(parts: StatusParts): MembersOverview {
@@ -141,7 +97,7 @@ function waitsOf(
   { holdups, answers }: Survey,
   doing: string,
   mayClone: boolean
-): AwaitedNode[] {
+): RunningChange['waitingFor'] {
   const hosts = hostNamesOf(parts)
   const { isOperational, hangs } = parts.health
   const { ring } = parts.cluster

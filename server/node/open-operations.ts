@@ -233,8 +233,7 @@ function openOverview(needs: OperationsNeeds, ownStatus: OwnStatus): OverviewSer
     vitals: () => ownStatus.vitals(),
     async change() {
       if (cluster.ring.phase === 'settled') return null
-      const { change } = await needs.repair.membership.status()
-      return change === null ? null : { ...change, changes: [...change.changes] }
+      return (await needs.repair.membership.status()).change
     }
   })
 }

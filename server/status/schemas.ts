@@ -1,6 +1,7 @@
 /** The JSON of the status routes. These schemas also give the types, the OpenAPI document and the reference. */
 
 import { type Static, Type } from 'typebox'
+import type { ReportOf } from '../../core/report-of.ts'
 import {
   anyInteger,
   anyNumber,
@@ -408,7 +409,8 @@ export const slowRequestsSchema = Type.Object({
 })
 
 export type SlowRequestList = Static<typeof slowRequestsSchema>
-export type Overview = Static<typeof overviewSchema>
+export type Overview = Omit<Static<typeof overviewSchema>, 'change'> &
+  Pick<ReportOf<typeof membershipSchema>, 'change'>
 export type Finding = Static<typeof finding>
 export type PartitionMap = Static<typeof mapSchema>
 export type CopyState = (typeof copyStates)[number]
