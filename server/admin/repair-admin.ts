@@ -1,15 +1,13 @@
+import { idsOf } from '../../core/lists.ts'
 import type { Clock } from '../../core/ports.ts'
 import { isoTime } from '../../core/wording.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
 import type { RunStatus } from '../../repair/schedule/repair-run.ts'
-import type { RunRequest } from '../../repair/schedule/repair-runs.ts'
 import type { RepairService } from '../../repair/schedule/repair-service.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { KeyLog } from '../../storage/merkle/key-log.ts'
 import type {
-  BackgroundReport,
-  HintsReport,
   NodeRepairReport,
   RepairApi,
   RunReport,
@@ -36,90 +34,69 @@ interface RepairAdminParts {
 const sessionTreesMax = 5
 
 /** Lets an operator see and steer the repair of this node. */
-export class RepairAdmin implements RepairApi {
-  readonly #parts: RepairAdminParts
-
-  constructor(parts: RepairAdminParts) {
-    this.#parts = parts
+export function repairAdmin(parts: RepairAdminParts): RepairApi {
+  const { clock, service, governor, hintStore, hintDelivery, watermarkReport } = parts
+  return {
+    report() {
+      const report = repairReport(service, governor, clock.now())
+      return { ...report, keyLog: keyLogReport(parts.keyLog), watermarks: watermarkReport() }
+    },
+    sessions: (isVisible) => sessionsReport(parts, isVisible),
+    async pause() {
+      await service.pause()
+      return backgroundReport(service, governor)
+    },
+    async resume() {
+      await service.resume()
+      return backgroundReport(service, governor)
+    },
+    startRun: (request, id) => service.runs.start(request, id).id,
+    runIds: () => idsOf(service.runs.list()),
+    describeRun: (id) => explainedRun(parts, service.runs.status(id)),
+    cancelRun: (id) => explainedRun(parts, service.runs.cancel(id)),
+    hints: () => hintsReport(hintStore),
+    async flushHints() {
+      await hintDelivery.flush()
+    }
   }
+}
 
-  report(): NodeRepairReport {
-    const { service, governor, clock, watermarkReport } = this.#parts
-    const report = repairReport(service, governor, clock.now())
-    return { ...report, keyLog: this.#keyLogReport, watermarks: watermarkReport() }
-  }
+function sessionsReport(
+  { selfId, service, meanRowBytes }: RepairAdminParts,
+  isVisible: (bucket: string) => boolean
+): SessionsReport {
+  const { withDifferences, others, descent } = service.recent
+  const sessions = [...withDifferences, ...others].map(
+    ({ run, peer, dryRun, startedAtMs, end, counters }): SessionsReport['sessions'][number] => ({
+      peer,
+      kind: run === null ? 'background' : dryRun ? 'dry run' : 'requested',
+      outcome: end,
+      startedAt: isoTime(startedAtMs),
+      ...countersReport(counters)
+    })
+  )
+  const [latest] = withDifferences
+  if (latest === undefined || descent === null) return { sessions, descent: null }
+  const node = { selfId, meanRowBytes: meanRowBytes() }
+  const report = explanationReport(descent, latest.counters, node)
+  // Writes in transit also make trees differ, so the trees in which a key was found come first.
+  const hasKey = (tree: { partition: number }) =>
+    Number(report.keys.some(({ partition }) => partition === tree.partition))
+  const trees = report.trees.toSorted((a, b) => hasKey(b) - hasKey(a)).slice(0, sessionTreesMax)
+  const keys = report.keys.filter(({ bucket }) => bucket !== null && isVisible(bucket))
+  return { sessions, descent: { ...report, trees, keys } }
+}
 
-  sessions(isVisible: (bucket: string) => boolean): SessionsReport {
-    const { selfId, service, meanRowBytes } = this.#parts
-    const { withDifferences, others, descent } = service.recent
-    const sessions = [...withDifferences, ...others].map(
-      ({ run, peer, dryRun, startedAtMs, end, counters }): SessionsReport['sessions'][number] => ({
-        peer,
-        kind: run === null ? 'background' : dryRun ? 'dry run' : 'requested',
-        outcome: end,
-        startedAt: isoTime(startedAtMs),
-        ...countersReport(counters)
-      })
-    )
-    const [latest] = withDifferences
-    if (latest === undefined || descent === null) return { sessions, descent: null }
-    const node = { selfId, meanRowBytes: meanRowBytes() }
-    const report = explanationReport(descent, latest.counters, node)
-    // Writes in transit also make trees differ, so the trees in which a key was found come first.
-    const hasKey = (tree: { partition: number }) =>
-      Number(report.keys.some(({ partition }) => partition === tree.partition))
-    const trees = report.trees.toSorted((a, b) => hasKey(b) - hasKey(a)).slice(0, sessionTreesMax)
-    const keys = report.keys.filter(({ bucket }) => bucket !== null && isVisible(bucket))
-    return { sessions, descent: { ...report, trees, keys } }
-  }
+function keyLogReport({ bytes, bytesMax }: KeyLog): NodeRepairReport['keyLog'] {
+  return { bytes, bytesMax }
+}
 
-  get #keyLogReport(): NodeRepairReport['keyLog'] {
-    const { bytes, bytesMax } = this.#parts.keyLog
-    return { bytes, bytesMax }
-  }
-
-  async pause(): Promise<BackgroundReport> {
-    const { service, governor } = this.#parts
-    await service.pause()
-    return backgroundReport(service, governor)
-  }
-
-  async resume(): Promise<BackgroundReport> {
-    const { service, governor } = this.#parts
-    await service.resume()
-    return backgroundReport(service, governor)
-  }
-
-  startRun(request: RunRequest, id?: string): string {
-    return this.#parts.service.runs.start(request, id).id
-  }
-
-  runIds(): readonly string[] {
-    return this.#parts.service.runs.list().map(({ id }) => id)
-  }
-
-  describeRun(id: string): RunReport {
-    return this.#reportOf(this.#parts.service.runs.status(id))
-  }
-
-  cancelRun(id: string): RunReport {
-    return this.#reportOf(this.#parts.service.runs.cancel(id))
-  }
-
-  #reportOf(status: RunStatus): RunReport {
-    const { selfId, governor, meanRowBytes } = this.#parts
-    const report = runReport(status, governor.pace)
-    if (status.explanation === null) return report
-    const node = { selfId, meanRowBytes: meanRowBytes() }
-    const descent = explanationReport(status.explanation, status.counters, node)
-    return { ...report, explanation: { ...descent, keyLog: this.#keyLogReport } }
-  }
-
-  hints(): HintsReport {
-    return hintsReport(this.#parts.hintStore)
-  }
-
-  async flushHints(): Promise<void> {
-    await this.#parts.hintDelivery.flush()
-  }
+/** Describes a run, with its explanation if it has one. */
+function explainedRun(parts: RepairAdminParts, status: RunStatus): RunReport {
+  const { selfId, governor, keyLog, meanRowBytes } = parts
+  const report = runReport(status, governor.pace)
+  if (status.explanation === null) return report
+  const node = { selfId, meanRowBytes: meanRowBytes() }
+  const descent = explanationReport(status.explanation, status.counters, node)
+  return { ...report, explanation: { ...descent, keyLog: keyLogReport(keyLog) } }
 }

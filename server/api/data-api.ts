@@ -4,8 +4,7 @@ import type { Grant } from '../cluster/access/permissions.ts'
 import type { BucketProperties } from '../cluster/buckets/bucket-record.ts'
 import type { DataService } from '../data/data-service.ts'
 import type { KeyListRequest, ListedPage, ShownListing } from '../data/list-keys.ts'
-import type { WaitRequest, WaitResult } from '../watch/key-wait.ts'
-import type { StreamRequest } from '../watch/stream-request.ts'
+import type { Watches } from '../watch/watches.ts'
 
 /** Reads and writes the keys of the whole cluster, with this node as the coordinator. */
 export type KeysApi = Pick<
@@ -53,9 +52,4 @@ export interface BucketsApi {
 }
 
 /** Tells clients of the changes of keys. */
-export interface WatchesApi {
-  /** Reads a key until it has the awaited state, or until the wait runs out. */
-  waitForKey(request: WaitRequest): Promise<WaitResult>
-  /** Sends the changes under a prefix to a client. It rejects with the reason when the stream ends. */
-  stream(request: StreamRequest): Promise<never>
-}
+export type WatchesApi = Pick<Watches, 'waitForKey' | 'stream'>

@@ -5,6 +5,7 @@ import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import type { Computation, Computed, LackOfRoom } from '../atomic/computation.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
 import type { QuotaName } from '../cluster/buckets/bucket-record.ts'
+import type { SharedTables } from '../data/shared-tables.ts'
 import type { Command, CommandReply } from '../paxos/command.ts'
 import type { RequestRecord } from '../process/request-record.ts'
 import type { TlsEndpoint } from '../tls/endpoint.ts'
@@ -87,22 +88,7 @@ export interface ConsistentBucketsApi {
 }
 
 /** Small tables in memory that the nodes fill for each other. A node may lose any entry. Contents are byte strings. */
-export interface SharedTablesApi {
-  /** Looks an entry up on this node. Returns null if this node lacks it. */
-  recall(table: string, id: string): string | null
-  /** Stores an entry on this node. */
-  remember(table: string, id: string, content: string): void
-  /** Looks an entry up on this node, and then on its peers. Resolves with null if no reachable node has it. */
-  find(table: string, id: string): Promise<string | null>
-  /** Stores an entry on all reachable nodes. */
-  share(table: string, id: string, content: string): Promise<void>
-  /** Empties a table on all reachable nodes. */
-  forgetAll(table: string): Promise<void>
-  /** Sets the address that this node gives to a peer that calls `addresses`. */
-  publishAddress(address: string): void
-  /** Resolves with the latest address that each other member has published. */
-  addresses(): Promise<[id: string, address: string][]>
-}
+export type SharedTablesApi = Omit<SharedTables, 'answer'>
 
 /** What commands such as INFO and SENTINEL tell about the node. */
 export interface NodeFactsApi {

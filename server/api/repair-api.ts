@@ -30,7 +30,7 @@ export interface SessionsReport {
   readonly descent: Omit<ExplanationReport, 'keyLog'> | null
 }
 
-export type HintsReport = ReportOf<typeof hintsSchema>
+type HintsReport = ReportOf<typeof hintsSchema>
 type KeyReplicas = ReportOf<typeof inspectionSchema>
 export type QuarantineEntry = ReportOf<typeof quarantinedSchema>
 export type CompactionReport = ReportOf<typeof compactionSchema>

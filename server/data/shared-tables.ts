@@ -62,6 +62,7 @@ export class SharedTables {
     return this.#askAll({ action: 'remember', table, id, content: latin1Bytes(content) })
   }
 
+  /** Empties a table on all reachable nodes. */
   forgetAll(table: string): Promise<void> {
     this.#tables.delete(table)
     return this.#askAll({ action: 'forgetAll', table, id: '', content: noBytes })

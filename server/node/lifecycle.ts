@@ -2,6 +2,7 @@ import type { AnnealError } from '../../core/errors.ts'
 import { amount } from '../../core/wording.ts'
 import { allPartitions } from '../../ring/ring.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
+import type { HealthCheck } from '../api/health-api.ts'
 import { absenteeNotice } from '../cluster/buckets/absentees.ts'
 import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
@@ -10,13 +11,6 @@ import type { Founding } from '../membership/founding.ts'
 import type { Ballots } from '../paxos/ballots.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 import type { Peers } from '../peers/peers.ts'
-
-/** One condition of `/readyz`, and its present state in words. */
-interface ReadinessCheck {
-  readonly name: string
-  readonly ok: boolean
-  readonly detail: string
-}
 
 /** The parts of a node that decide whether it is ready. */
 interface Sources {
@@ -144,7 +138,7 @@ export class Lifecycle {
     return failed.map(({ name, detail }) => `${name}: ${detail}`).join('; ')
   }
 
-  readiness(): readonly ReadinessCheck[] {
+  readiness(): readonly HealthCheck[] {
     this.#noteIfServing()
     const detail = this.#isStopping ? 'stopping' : 'running'
     return [
@@ -156,7 +150,7 @@ export class Lifecycle {
   }
 
   /** A rolling restart must not stop the next node before this one can vote in its place. */
-  #voteChecks(): ReadinessCheck[] {
+  #voteChecks(): HealthCheck[] {
     const { ballots, ballotCatchUps } = this.#sources
     if (!ballots.isInUse) return []
     const { abstentions, hasWaited } = ballotCatchUps
@@ -171,7 +165,7 @@ export class Lifecycle {
    * A new secret makes a node recount all its rows, and a partition takes no part in repair until then. A rolling restart must
    * wait for that. Other recounts fail no check, because a power cut can cause one on all nodes at once.
    */
-  #treeChecks(): ReadinessCheck[] {
+  #treeChecks(): HealthCheck[] {
     const { trees } = this.#sources
     this.#recounting = this.#recounting.filter((partition) => !trees.isTrusted(partition))
     if (this.#recounting.length === 0) return []
@@ -179,7 +173,7 @@ export class Lifecycle {
     return [{ name: 'trees', ok: false, detail }]
   }
 
-  #dataChecks(): readonly ReadinessCheck[] {
+  #dataChecks(): readonly HealthCheck[] {
     const { cluster, peers, failure } = this.#sources
     const { self, others } = cluster
     const up = others.filter(({ id }) => peers.isUp(id)).length

@@ -1,6 +1,7 @@
 /** Builds the interfaces of `server/api` from the parts of a node. The front ends see nothing else of it. */
 
-import { sumOf } from '../../core/lists.ts'
+import { notReady } from '../../core/errors.ts'
+import { findById, sumOf } from '../../core/lists.ts'
 import { deadlinesOf, withTimeLimit } from '../../core/waiting.ts'
 import { summarizeHints } from '../../repair/hinted-handoff/hints-report.ts'
 import { includesMember } from '../../ring/layout.ts'
@@ -9,13 +10,11 @@ import { replicaCount } from '../../ring/replication.ts'
 import { allPartitions, targetOf } from '../../ring/ring.ts'
 import { rowOverheadBytes } from '../../storage/leveldb/space-counters.ts'
 import { treesReport } from '../../storage/merkle/trees-report.ts'
-import { BackupAdmin } from '../admin/backup-admin.ts'
 import { BucketCatalog } from '../admin/bucket-catalog.ts'
 import { CloneSource } from '../admin/clone-source.ts'
 import { inspectKey } from '../admin/key-inspection.ts'
 import { type ActionTargets, MemberActions } from '../admin/member-actions.ts'
-import { NodeAdmission } from '../admin/node-admission.ts'
-import { RepairAdmin } from '../admin/repair-admin.ts'
+import { repairAdmin } from '../admin/repair-admin.ts'
 import { repairStatusReport } from '../admin/repair-report.ts'
 import {
   clientRingOf,
@@ -31,7 +30,7 @@ import { watermarkReport } from '../admin/watermark-report.ts'
 import type { BackupsApi } from '../api/backups-api.ts'
 import type { BucketsApi } from '../api/data-api.ts'
 import type { NodeEnvironment } from '../api/environment.ts'
-import type { GatewayApi, StatisticsApi } from '../api/gateway-api.ts'
+import type { AdmissionApi, GatewayApi, StatisticsApi } from '../api/gateway-api.ts'
 import type { HealthApi, HealthCheck, SupervisedApi } from '../api/health-api.ts'
 import type { NodeApi } from '../api/node-api.ts'
 import type { RepairApi, StorageApi, WatermarkReport } from '../api/repair-api.ts'
@@ -74,23 +73,52 @@ export function nodeApiOf(node: Node): NodeApi {
 }
 
 export function gatewayApiOf(node: Node): GatewayApi {
-  const { auditLog, memory, cluster, peers, timers, lifecycle } = node
-  const unreadiness = () => (lifecycle.servesData ? null : lifecycle.unreadiness || null)
   return {
     environment: environmentOf(node),
-    auditLog,
-    memory,
-    admission: new NodeAdmission({
-      cluster,
-      peers,
-      health: node.health,
-      clock: node.clock,
-      timers,
-      unreadiness,
-      started: lifecycle.started.promise
-    }),
+    auditLog: node.auditLog,
+    memory: node.memory,
+    admission: admissionOf(node),
     statistics: statisticsOf(node)
   }
+}
+
+function admissionOf(node: Node): AdmissionApi {
+  const { cluster, peers, health, clock, timers, lifecycle } = node
+  const isFormerMember = () => {
+    const { self } = cluster
+    return self !== undefined && !isPresent(self)
+  }
+  let hasCaughtUp = false
+  return {
+    unreadiness: () => (lifecycle.servesData ? null : lifecycle.unreadiness || null),
+    untilStarted: () => (cluster.id === null ? lifecycle.started.promise : null),
+    findToken: (id) => cluster.tokens.get(id),
+    tokenDoubt() {
+      if (isFormerMember()) return 'former-member'
+      if (peers.isolationReason !== null) return 'isolated'
+      hasCaughtUp ||= knowsMissedTokens(node)
+      return hasCaughtUp ? null : 'not-caught-up'
+    },
+    isFormerMember,
+    wasPaused: () => peers.wasPaused,
+    wasPausedSince: (sinceMs) => peers.wasPausedSince(sinceMs),
+    stalledMsSince: (sinceMs) => health.stalledMsSince(sinceMs),
+    knowsTime: () => clock.isAgreed,
+    async fetchRecords(timeoutMs) {
+      const reach = await spread({ cluster, peers, timers }, [], { until: 'majority', timeoutMs })
+      return reach.isEnough
+    }
+  }
+}
+
+/**
+ * Whether this node has learned what it missed while it was down. Otherwise a restart, or an old disk, would bring a
+ * revoked token back for a moment. A node that reaches no peer trusts its disk, unless that was restored or salvaged.
+ */
+function knowsMissedTokens({ peers, cluster }: Node): boolean {
+  if (peers.awaited.length > 0) return false
+  const mustAsk = cluster.others.some(({ id }) => !cluster.standing.isWhole || peers.isUp(id))
+  return cluster.table.hasCaughtUp || !mustAsk
 }
 
 function environmentOf({ id, release, config, clock, timers, random, log }: Node): NodeEnvironment {
@@ -270,7 +298,7 @@ export function actionTargetsOf(node: Node): ActionTargets {
 function repairOf(node: Node): RepairApi {
   const { clock, repair, handoff } = node
   const rowCount = () => sumOf(allPartitions(node), (partition) => node.trees.keysIn(partition))
-  return new RepairAdmin({
+  return repairAdmin({
     keyLog: node.keyLog,
     selfId: node.id,
     meanRowBytes: () =>
@@ -319,10 +347,26 @@ function storageOf(node: Node): StorageApi {
   }
 }
 
-function backupsOf({ backup, lifecycle, data }: Node): BackupsApi {
-  return new BackupAdmin({
-    jobs: backup.jobs,
-    unreadiness: () => (lifecycle.isReady ? null : lifecycle.unreadiness || 'stopping'),
-    checkBucketName: (bucket) => data.checkName('bucket', bucket)
-  })
+/** A job that reads or writes keys starts only on a ready node. */
+function backupsOf({ backup: { jobs }, lifecycle, data }: Node): BackupsApi {
+  const checkReady = () => {
+    if (lifecycle.isReady) return
+    throw notReady(`this node is not ready (${lifecycle.unreadiness || 'stopping'})`)
+  }
+  return {
+    create(request) {
+      checkReady()
+      return jobs.create(request).status()
+    },
+    verify: (request) => jobs.verify(request).status(),
+    restore(request) {
+      if (request.into !== undefined) data.checkName('bucket', request.into)
+      checkReady()
+      return jobs.restore(request).status()
+    },
+    list: (request) => jobs.list(request),
+    recentJobs: () => jobs.all.map((job) => job.status()),
+    describeJob: (id) => jobs.get(id).status(),
+    cancelJob: (id) => findById(jobs.all, id)?.cancel('it was cancelled')
+  }
 }

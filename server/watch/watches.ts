@@ -79,7 +79,7 @@ export class Watches {
     }
   }
 
-  /** Streams the changes under a prefix. Errors: `bad_key`, `bad_parameter`, and those of `PrefixStream.run`. */
+  /** Streams the changes under a prefix, and rejects with the reason when the stream ends. Errors: `bad_key`, `bad_parameter`, and those of `PrefixStream.run`. */
   async stream(request: StreamRequest): Promise<never> {
     const { bucket, prefix, from } = request
     const { cluster, data } = this.#parts
