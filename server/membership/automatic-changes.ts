@@ -5,12 +5,11 @@ import { type Ring, targetOf } from '../../ring/ring.ts'
 import { hostNamesOf, type MembershipParts, reachableNodes } from './membership-parts.ts'
 import type { ProgressAnswers, ProgressReports } from './progress.ts'
 
-interface AutomaticChangesOptions
+export interface AutomaticChangesOptions
   extends Pick<MembershipParts, 'selfId' | 'cluster' | 'peers' | 'health' | 'clock' | 'log'> {
   readonly progress: Pick<ProgressReports, 'ask'>
   /** Returns the dangers for which an operator's commit of the proposal would need force. */
   readonly warningsOf: (proposal: Proposal, answers: ProgressAnswers) => readonly string[]
-  readonly announce: (proposal: Proposal) => void
 }
 
 /** Nodes that join or leave in one change. */
@@ -34,13 +33,15 @@ const waitingMessages = {
  */
 export class AutomaticChanges {
   readonly #options: AutomaticChangesOptions
+  readonly #announce: (proposal: Proposal) => void
   /** The nodes that ask to join, and the monotonic time since which they have waited for the next attempt. */
   #joiners: (Group & { sinceMs: number }) | null = null
   /** The surplus processes of this host, if this node is one of them, and the newest layout when it learned that. */
   #leavers: (Group & { readonly sinceLayout: number }) | null = null
 
-  constructor(options: AutomaticChangesOptions) {
+  constructor(options: AutomaticChangesOptions, announce: (proposal: Proposal) => void) {
     this.#options = options
+    this.#announce = announce
   }
 
   /** Makes these nodes, of which this node is one, leave in one change as soon as that has no dangers. */
@@ -91,7 +92,7 @@ export class AutomaticChanges {
     ids: readonly string[],
     group: Group
   ): Promise<void> {
-    const { cluster, health, log, progress, warningsOf, announce } = this.#options
+    const { cluster, health, log, progress, warningsOf } = this.#options
     const { ring } = cluster
     const sizes = await progress.ask(reachableNodes({ cluster, health }), { wantsSizes: true })
     if (cluster.ring !== ring || isChanging(ring)) return
@@ -100,7 +101,7 @@ export class AutomaticChanges {
     const steps = names.map((node) => ({ action, node }))
     const proposal = propose(cluster.metadata, ring, steps, (id) => sizes.has(id))
     const warnings = warningsOf(proposal, sizes)
-    if (warnings.length === 0) announce(proposal)
+    if (warnings.length === 0) this.#announce(proposal)
     else if (!group.hasWarned) {
       group.hasWarned = true
       log.warn({ nodes: ids, warnings }, waitingMessages[action])

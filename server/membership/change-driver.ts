@@ -4,7 +4,7 @@ import { sumOf } from '../../core/lists.ts'
 import { type Layout, layoutStates } from '../../ring/layout.ts'
 import { advance, announce, type Proposal } from '../../ring/membership/transitions.ts'
 import type { Ring } from '../../ring/ring.ts'
-import { AutomaticChanges } from './automatic-changes.ts'
+import { AutomaticChanges, type AutomaticChangesOptions } from './automatic-changes.ts'
 import { type MembershipParts, reachableNodes } from './membership-parts.ts'
 import { holdupsOf, type Survey } from './phase-conditions.ts'
 import {
@@ -15,13 +15,9 @@ import {
 } from './progress.ts'
 
 interface ChangeDriverOptions
-  extends Pick<
-    MembershipParts,
-    'selfId' | 'cluster' | 'peers' | 'health' | 'clock' | 'random' | 'log' | 'pollMs'
-  > {
+  extends AutomaticChangesOptions,
+    Pick<MembershipParts, 'random' | 'pollMs'> {
   readonly progress: Pick<ProgressReports, 'ask' | 'hasHandedOver'>
-  /** Returns the dangers for which an operator's commit of the proposal would need force. */
-  readonly warningsOf: (proposal: Proposal, answers: ProgressAnswers) => readonly string[]
 }
 
 /** The state that the newest layout reaches when the ring's phase ends. */
@@ -57,19 +53,9 @@ export class ChangeDriver {
   #logged: Layout | undefined
 
   constructor(options: ChangeDriverOptions) {
-    const { selfId, cluster, peers, health, clock, log, progress, warningsOf } = options
+    const { cluster } = options
     this.#options = options
-    this.#automatic = new AutomaticChanges({
-      selfId,
-      cluster,
-      peers,
-      health,
-      clock,
-      log,
-      progress,
-      warningsOf,
-      announce: (proposal) => this.announce(proposal)
-    })
+    this.#automatic = new AutomaticChanges(options, (proposal) => this.announce(proposal))
     this.#logged = cluster.newestLayout
     cluster.onChange(() => this.#logState())
   }

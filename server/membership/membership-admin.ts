@@ -13,9 +13,9 @@ import { ChangeDriver } from './change-driver.ts'
 import { lostByRemoval } from './commit-safety-checks.ts'
 import { type MembershipParts, reachableNodes } from './membership-parts.ts'
 import { movedRecords } from './new-addresses.ts'
-import { describePlan, type MembershipPlan, type PlanParts } from './plan.ts'
+import { describePlan, type MembershipPlan } from './plan.ts'
 import { type ProgressAnswers, ProgressReports } from './progress.ts'
-import { acceptLoss, type LossPlan, planRecovery, type RecoveryParts } from './recovery.ts'
+import { acceptLoss, type LossPlan, planRecovery } from './recovery.ts'
 import type { stageSchema } from './schemas.ts'
 import {
   describeMembers,
@@ -40,49 +40,13 @@ const stagedVersionMax = 2 ** 32 - 1
  */
 export class MembershipAdmin {
   readonly driver: ChangeDriver
-  readonly #parts: Pick<
-    MembershipParts,
-    'selfId' | 'config' | 'cluster' | 'peers' | 'health' | 'disk' | 'log'
-  >
-  readonly #planParts: PlanParts
-  readonly #recoveryParts: RecoveryParts
+  readonly #parts: MembershipParts
   readonly #progress: ProgressReports
 
   constructor(parts: MembershipParts) {
-    const { selfId, config, cluster, peers, health, disk, log, clock, timers, random, pollMs } =
-      parts
-    const { store, trees, hints, remoteHints, handover, entropy } = parts
-    const { membershipCatchUps, ballotCatchUps, backupTimes, eras, onRecovery } = parts
-    this.#parts = { selfId, config, cluster, peers, health, disk, log }
-    this.#planParts = { cluster, config, clock, backupTimes, ballotCatchUps }
-    this.#recoveryParts = {
-      selfId,
-      cluster,
-      peers,
-      health,
-      timers,
-      eras,
-      ballotCatchUps,
-      onRecovery,
-      log
-    }
-    this.#progress = new ProgressReports({
-      selfId,
-      config,
-      cluster,
-      peers,
-      health,
-      timers,
-      store,
-      trees,
-      disk,
-      hints,
-      remoteHints,
-      membershipCatchUps,
-      ballotCatchUps,
-      handover,
-      entropy
-    })
+    const { selfId, cluster, peers, health, clock, random, log, pollMs } = parts
+    this.#parts = parts
+    this.#progress = new ProgressReports(parts)
     this.driver = new ChangeDriver({
       selfId,
       cluster,
@@ -93,7 +57,7 @@ export class MembershipAdmin {
       log,
       pollMs,
       progress: this.#progress,
-      warningsOf: (proposal, answers) => describePlan(this.#planParts, proposal, answers).warnings
+      warningsOf: (proposal, answers) => describePlan(parts, proposal, answers).warnings
     })
   }
 
@@ -161,7 +125,7 @@ export class MembershipAdmin {
   async plan(): Promise<MembershipPlan> {
     await this.#prepare()
     const answers = await this.#askSizes()
-    return describePlan(this.#planParts, this.#proposeStaged(), answers)
+    return describePlan(this.#parts, this.#proposeStaged(), answers)
   }
 
   /** Announces the planned layout. Errors: `impossible_change`, `plan_changed`, `plan_has_warnings`. */
@@ -175,7 +139,7 @@ export class MembershipAdmin {
     await this.#prepare()
     const answers = await this.#askSizes()
     const proposal = this.#proposeStaged()
-    const plan = describePlan(this.#planParts, proposal, answers)
+    const plan = describePlan(this.#parts, proposal, answers)
     if (plan.digest !== digest) {
       const message =
         'the staged steps, the members or the warnings have changed since that plan: look at the plan again'
@@ -191,19 +155,19 @@ export class MembershipAdmin {
       const message = `the plan has warnings, so the commit needs force: ${warnings.join('; ')}`
       throw new AnnealError('plan_has_warnings', message, { warnings })
     }
-    const lost = lostByRemoval(this.#planParts, proposal, answers)
+    const lost = lostByRemoval(this.#parts, proposal, answers)
     const layout = this.driver.announce(proposal)
     this.#setStaged([])
     await this.#spread()
     // The commit has succeeded in any case. If a node misses this, the status asks for `anneal recover`.
-    if (lost.length > 0) await acceptLoss(this.#recoveryParts, lost, proposal.dead).catch(() => {})
+    if (lost.length > 0) await acceptLoss(this.#parts, lost, proposal.dead).catch(() => {})
     return { layout }
   }
 
   /** Describes what `recover` would give up. */
   async planRecovery(): Promise<LossPlan> {
     await this.#prepare()
-    return planRecovery(this.#recoveryParts, await this.#askSizes())
+    return planRecovery(this.#parts, await this.#askSizes())
   }
 
   /** Lets the partitions without a majority of intact disks serve again. Errors: `plan_has_warnings`, `quorum_unavailable`. */
@@ -215,7 +179,7 @@ export class MembershipAdmin {
       const message = `the recovery needs ?force=true: ${warnings.join('; ')}`
       throw new AnnealError('plan_has_warnings', message, { warnings })
     }
-    await acceptLoss(this.#recoveryParts, partitions, down)
+    await acceptLoss(this.#parts, partitions, down)
     return plan
   }
 

@@ -28,7 +28,7 @@ interface Shift {
 }
 
 /** The parts of a node that a plan reads. */
-export type PlanParts = Pick<
+type PlanParts = Pick<
   MembershipParts,
   'cluster' | 'config' | 'clock' | 'backupTimes' | 'ballotCatchUps'
 >

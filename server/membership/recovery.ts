@@ -13,7 +13,7 @@ import type { recoverySchema } from './schemas.ts'
 export type DiskFacts = Pick<MembershipParts, 'cluster' | 'ballotCatchUps'>
 
 /** The parts of a node that a recovery changes. */
-export type RecoveryParts = DiskFacts &
+type RecoveryParts = DiskFacts &
   Pick<MembershipParts, 'selfId' | 'peers' | 'health' | 'timers' | 'eras' | 'onRecovery' | 'log'>
 
 /** What `anneal recover` gives up. */
