@@ -14,16 +14,11 @@ import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { History } from '../status/history/history.ts'
 import { repairEvents } from '../status/history/repair-events.ts'
-import type { NodePorts } from './node-ports.ts'
 import type { HintedHandoff } from './open-hints.ts'
 import type { NodeNetwork } from './open-network.ts'
-import type { Replica } from './open-replica.ts'
-import type { NodeStorage } from './open-storage.ts'
+import type { Replica, ReplicaNeeds } from './open-replica.ts'
 
-interface AntiEntropyNeeds {
-  readonly ports: Pick<NodePorts, 'config' | 'timers' | 'random' | 'log'>
-  readonly storage: NodeStorage
-  readonly network: NodeNetwork
+export interface AntiEntropyNeeds extends ReplicaNeeds {
   readonly replica: Replica
   readonly governor: Governor
   readonly handoff: HintedHandoff

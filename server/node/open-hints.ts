@@ -20,10 +20,8 @@ import { sameVersions, type Versions } from '../../storage/versions/version.ts'
 import { replicaReceiver } from '../peers/regions/relay-protocol.ts'
 import type { SentOutcome } from '../peers/requests.ts'
 import { LocalHints } from '../replica/local-hints.ts'
-import type { NodePorts } from './node-ports.ts'
 import type { NodeNetwork } from './open-network.ts'
-import type { Replica } from './open-replica.ts'
-import type { NodeStorage } from './open-storage.ts'
+import type { Replica, ReplicaNeeds } from './open-replica.ts'
 
 /** The writes that a node keeps for replicas that missed them, and their delivery. */
 export interface HintedHandoff {
@@ -35,10 +33,7 @@ export interface HintedHandoff {
   readonly delivery: HintDelivery
 }
 
-interface HintNeeds {
-  readonly ports: Pick<NodePorts, 'config' | 'timers' | 'random' | 'log'>
-  readonly storage: NodeStorage
-  readonly network: NodeNetwork
+interface HintNeeds extends ReplicaNeeds {
   readonly marks: PriorityMarks
   readonly replica: Replica
   readonly budget: Budget

@@ -1,6 +1,5 @@
 import type { NodeBackup } from '../../backup/node-backup.ts'
 import { idsOf } from '../../core/lists.ts'
-import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
 import { targetOf } from '../../ring/ring.ts'
 import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
@@ -8,7 +7,6 @@ import { Mover } from '../../storage/values/mover.ts'
 import { QuarantineAdmin } from '../admin/quarantine-admin.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import { isChangingSecret } from '../config/load-config.ts'
-import type { Requests } from '../data/open-requests.ts'
 import { Founding } from '../membership/founding.ts'
 import {
   indispensablePlaces,
@@ -23,11 +21,8 @@ import { Lifecycle } from './lifecycle.ts'
 import type { NodeMetrics } from './metrics/node-metrics.ts'
 import type { NodePorts } from './node-ports.ts'
 import { openNodeBackup } from './open-backup.ts'
-import type { HintedHandoff } from './open-hints.ts'
 import type { NodeNetwork } from './open-network.ts'
-import type { NodeRepair } from './open-repair.ts'
-import type { Replica } from './open-replica.ts'
-import type { NodeStorage } from './open-storage.ts'
+import type { NodeRepair, RepairNeeds } from './open-repair.ts'
 import { OwnStatus } from './own-status.ts'
 
 /** The parts through which an operator starts, observes and maintains a node. */
@@ -41,7 +36,7 @@ export interface Operations {
   readonly backup: NodeBackup
 }
 
-interface OperationsNeeds {
+interface OperationsNeeds extends Omit<RepairNeeds, 'governor'> {
   readonly ports: Pick<
     NodePorts,
     | 'config'
@@ -57,14 +52,7 @@ interface OperationsNeeds {
     | 'usage'
     | 'isSalvaged'
   >
-  readonly storage: NodeStorage
-  readonly network: NodeNetwork
-  readonly marks: PriorityMarks
-  readonly replica: Replica
-  readonly handoff: HintedHandoff
-  readonly requests: Requests
   readonly metrics: Pick<NodeMetrics, 'replicasReadRepaired'>
-  readonly history: History
   readonly repair: NodeRepair
 }
 

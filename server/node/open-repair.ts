@@ -19,13 +19,8 @@ import { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 import { BallotExchange } from '../paxos/catch-up/ballot-exchange.ts'
 import { ownRequest } from '../process/request-record.ts'
 import { mayHaveHints } from '../quorum/read/hint-holders.ts'
-import type { History } from '../status/history/history.ts'
 import type { NodePorts } from './node-ports.ts'
-import { openAntiEntropy } from './open-anti-entropy.ts'
-import type { HintedHandoff } from './open-hints.ts'
-import type { NodeNetwork } from './open-network.ts'
-import type { Replica } from './open-replica.ts'
-import type { NodeStorage } from './open-storage.ts'
+import { type AntiEntropyNeeds, openAntiEntropy } from './open-anti-entropy.ts'
 
 /** The background work that makes the replicas of a key equal, and that removes rows which are no longer needed. */
 export interface NodeRepair {
@@ -59,16 +54,9 @@ interface Maintenance extends Pick<NodeRepair, 'tombstoneCollector' | 'droppedRo
   readonly tasks: Record<string, BackgroundTask>
 }
 
-interface RepairNeeds {
-  readonly ports: Pick<NodePorts, 'config' | 'timers' | 'random' | 'log'>
-  readonly storage: NodeStorage
-  readonly network: NodeNetwork
+export interface RepairNeeds extends AntiEntropyNeeds {
   readonly marks: PriorityMarks
-  readonly replica: Replica
-  readonly governor: Governor
-  readonly handoff: HintedHandoff
   readonly requests: Requests
-  readonly history: History
 }
 
 interface GovernorNeeds extends Pick<RepairNeeds, 'storage' | 'network' | 'replica'> {

@@ -43,7 +43,7 @@ export interface Replica {
   readonly needsRepair: () => boolean
 }
 
-interface ReplicaNeeds {
+export interface ReplicaNeeds {
   readonly ports: Pick<NodePorts, 'config' | 'timers' | 'random' | 'log'>
   readonly storage: NodeStorage
   readonly network: NodeNetwork

@@ -49,7 +49,7 @@ interface Baseline {
   readonly feeds: readonly Feed[]
 }
 
-interface SubscriptionsParts {
+export interface SubscriptionsParts {
   readonly clock: Clock
   readonly timers: Timers
   readonly random: RandomSource

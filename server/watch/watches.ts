@@ -1,5 +1,4 @@
 import { badParameter } from '../../core/errors.ts'
-import type { Clock, RandomSource, Timers } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import { Bookmarks } from './bookmarks.ts'
 import { initialCursor, WatchCursorCodec } from './cursor.ts'
@@ -7,24 +6,12 @@ import { KeyWait, type WaitRequest, type WaitResult } from './key-wait.ts'
 import { PrefixStream, type StreamParts } from './prefix-stream.ts'
 import { StreamReads } from './stream-reads.ts'
 import type { StreamRequest } from './stream-request.ts'
-import { Subscriptions } from './subscriptions.ts'
-import type {
-  BookmarkRow,
-  WatchedCluster,
-  WatchedData,
-  WatchedReplica,
-  WatchPeers
-} from './watch-ports.ts'
+import { Subscriptions, type SubscriptionsParts } from './subscriptions.ts'
+import type { BookmarkRow, WatchedData } from './watch-ports.ts'
 
-interface WatchesParts {
-  readonly clock: Clock
-  readonly timers: Timers
-  readonly random: RandomSource
+interface WatchesParts extends Omit<SubscriptionsParts, 'bookmarks'> {
   /** The keys that sign cursors. */
   readonly keys: ClusterKeys
-  readonly cluster: WatchedCluster
-  readonly peers: WatchPeers
-  readonly replica: WatchedReplica
   readonly bookmarkRow: BookmarkRow
   readonly data: WatchedData
 }
