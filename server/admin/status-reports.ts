@@ -2,6 +2,7 @@
 
 import { hash64 } from '../../core/hash.ts'
 import { redact } from '../../core/redaction.ts'
+import { isoTime } from '../../core/wording.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { ClientRing, LocalStatus, RingReport } from '../api/status-api.ts'
 import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
@@ -10,6 +11,7 @@ import type { ConfigReport } from '../config/config-report.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { LiveSettings } from '../process/live-settings.ts'
 import type { History } from '../status/history/history.ts'
+import { endpointsOf, type NodeTls } from '../tls/node-tls.ts'
 
 const clientRings = new WeakMap<ClusterMetadata, WeakMap<ReadonlySet<string>, ClientRing>>()
 
@@ -24,14 +26,14 @@ function describeClientRing(
   slowNodes: ReadonlySet<string>
 ): ClientRing {
   const indexes = new Map(members.map(({ id }, index) => [id, index]))
-  const content = {
+  const content: Omit<ClientRing, 'version'> = {
     cluster: clusterId ?? '',
     members: members.map(({ id, http, sharedHttp, region }) => ({
       id,
       http,
-      shared: sharedHttp || undefined,
+      ...(sharedHttp !== '' && { shared: sharedHttp }),
       region,
-      slow: slowNodes.has(id) || undefined
+      ...(slowNodes.has(id) && { slow: true })
     })),
     partitions: Array.from({ length: ring.partitions }, (_, partition) =>
       ring.replicas(partition).flatMap((id) => indexes.get(id) ?? [])
@@ -99,4 +101,19 @@ export function settingsReport(nodeId: string, live: LiveSettings | null): Confi
     needsRestart: [...needsRestart],
     reloadFailure: reloadFailure === null ? null : redact(reloadFailure)
   }
+}
+
+/** Describes the listeners that use TLS. */
+export function describeTls(tls: NodeTls): LocalStatus['node']['tls'] {
+  return endpointsOf(tls).map(({ options: { listener, files, allowPlain } }) => {
+    const { expiry, caExpiry } = files.path
+    return {
+      listener,
+      serial: files.current.leaf.serialNumber,
+      expires: isoTime(expiry.endMs),
+      caExpires: caExpiry === null ? null : isoTime(caExpiry.endMs),
+      allowPlain,
+      reloadFailure: files.failure
+    }
+  })
 }

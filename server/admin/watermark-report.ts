@@ -3,9 +3,9 @@ import type { Standings } from '../../repair/standings.ts'
 import type { ReplicaPair } from '../../repair/tombstones/replica-proofs.ts'
 import type { WatermarkAges, WatermarkLag } from '../../repair/tombstones/watermark-lag.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
-import { partitionsHeld } from '../../storage/merkle/trees-report.ts'
 import type { WatermarkReport } from '../api/repair-api.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
+import { partitionsHeld } from './trees-report.ts'
 
 export interface WatermarkSources {
   readonly trees: MerkleTrees

@@ -1,14 +1,15 @@
 import type { ReportOf } from '../../core/report-of.ts'
 import type { RunRequest } from '../../repair/schedule/repair-runs.ts'
-import type { TreeReport } from '../../storage/merkle/trees-report.ts'
 import type { compactionSchema } from '../status/schemas.ts'
 import type {
   backgroundSchema,
+  cloneRequestSchema,
   hintsSchema,
   quarantinedSchema,
   repairCountFields,
   repairSchema,
-  runSchema
+  runSchema,
+  treeSchema
 } from './repair-schemas.ts'
 import type { inspectionSchema } from './status-schemas.ts'
 
@@ -33,6 +34,8 @@ export interface SessionsReport {
 type HintsReport = ReportOf<typeof hintsSchema>
 type KeyReplicas = ReportOf<typeof inspectionSchema>
 export type QuarantineEntry = ReportOf<typeof quarantinedSchema>
+export type TreeReport = ReportOf<typeof treeSchema>
+export type CloneRequest = ReportOf<typeof cloneRequestSchema>
 export type CompactionReport = ReportOf<typeof compactionSchema>
 
 /** Shows and steers the repair of this node: background repair, the runs that an operator requests, and hints. */
@@ -74,14 +77,6 @@ export interface StorageApi {
    * Errors: `not_ready` if this node must not be the source; `bad_body` for another format; `overloaded`.
    */
   cloneRound(request: CloneRequest): AsyncIterable<Buffer>
-}
-
-/** The body of `POST /admin/clone`. */
-export interface CloneRequest {
-  readonly receiver: string
-  readonly format: number
-  readonly opening: string
-  readonly tables: string
 }
 
 /** Lists, restores and drops the versions that this node has quarantined. `QuarantineAdmin` lists the errors of each call. */

@@ -237,3 +237,16 @@ export const quarantinedSchema = Type.Object({
   bytes: anyInteger,
   lastModified: dateTime
 })
+
+/** The body of `POST /admin/clone`. */
+export const cloneRequestSchema = Type.Object(
+  {
+    receiver: Type.String({ maxLength: 64, description: 'The id of the member that is cloned' }),
+    format: count('The format of its data directory'),
+    opening: text('From the previous round; empty in the first'),
+    tables: text(
+      'The numbers of the tables that have arrived, with commas. That of a value file begins with v'
+    )
+  },
+  { additionalProperties: false }
+)

@@ -3,27 +3,12 @@ import type { QuorumSpec } from '../../ring/replication.ts'
 import type { ConfigReport } from '../config/config-report.ts'
 import type { ClusterDescription } from '../status/describe-cluster.ts'
 import type { ClusterLoad } from '../status/schemas.ts'
-import type { ringSchema, statusSchema } from './status-schemas.ts'
+import type { clientRingSchema, ringSchema, statusSchema } from './status-schemas.ts'
 
 /** The body of `GET /admin/status` without the overview of the cluster. */
 export type LocalStatus = Omit<ReportOf<typeof statusSchema>, 'overview'>
 export type RingReport = ReportOf<typeof ringSchema>
-
-/** The body of `GET /ring`, which tells a client where the replicas of a key are. */
-export interface ClientRing {
-  /** Unlike the ring epoch, it also changes with an address, and when a member becomes slow or recovers. */
-  readonly version: string
-  readonly cluster: string
-  readonly members: readonly {
-    readonly id: string
-    readonly http: string
-    readonly shared: string | undefined
-    readonly region: string
-    readonly slow: true | undefined
-  }[]
-  /** The replicas of each partition, as indexes into `members`. */
-  readonly partitions: readonly (readonly number[])[]
-}
+export type ClientRing = ReportOf<typeof clientRingSchema>
 
 /** Describes this node and the cluster. Only the calls that return a promise ask other nodes. */
 export interface StatusApi {

@@ -136,3 +136,24 @@ export const inspectionSchema = Type.Object(
   },
   { title: 'KeyStatus' }
 )
+
+const clientRingMember = Type.Object({
+  id: anyText,
+  http: text('The advertised address, as host:port'),
+  shared: Type.Optional(text('The address that the processes of its host share, if it is another')),
+  region: anyText,
+  slow: Type.Optional(Type.Literal(true, { description: 'Clients should prefer other members' }))
+})
+
+/** The body of `GET /ring`, which tells a client where the replicas of a key are. */
+export const clientRingSchema = Type.Object({
+  // Unlike the ring epoch, it also changes with an address, and when a member becomes slow or recovers.
+  version: text('Send it as X-Ring-Version; a response has that header if the ring has changed'),
+  cluster: text('The id of the cluster; empty while the node belongs to none'),
+  members: Type.Array(clientRingMember, {
+    description: 'Includes waiting nodes and former members'
+  }),
+  partitions: Type.Array(Type.Array(anyInteger), {
+    description: 'For each partition, its replicas as indexes into members'
+  })
+})

@@ -9,7 +9,6 @@ import { HostNames } from '../../ring/membership/host-names.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { allPartitions, targetOf } from '../../ring/ring.ts'
 import { rowOverheadBytes } from '../../storage/leveldb/space-counters.ts'
-import { treesReport } from '../../storage/merkle/trees-report.ts'
 import { BucketCatalog } from '../admin/bucket-catalog.ts'
 import { CloneSource } from '../admin/clone-source.ts'
 import { inspectKey } from '../admin/key-inspection.ts'
@@ -19,6 +18,7 @@ import { repairStatusReport } from '../admin/repair-report.ts'
 import {
   clientRingOf,
   clusterFingerprint,
+  describeTls,
   memberReports,
   ringReport,
   settingsReport,
@@ -26,6 +26,7 @@ import {
 } from '../admin/status-reports.ts'
 import { storageReport } from '../admin/storage-report.ts'
 import { TokenAdmin } from '../admin/token-admin.ts'
+import { treesReport } from '../admin/trees-report.ts'
 import { watermarkReport } from '../admin/watermark-report.ts'
 import type { BackupsApi } from '../api/backups-api.ts'
 import type { BucketsApi } from '../api/data-api.ts'
@@ -42,7 +43,6 @@ import { listKeys } from '../data/list-keys.ts'
 import { describeSlowness } from '../health/slowness.ts'
 import { spread } from '../peers/spread-records.ts'
 import { quorumSize } from '../quorum/quorum.ts'
-import { describeTls } from '../tls/node-tls.ts'
 import type { Node } from './node.ts'
 import { refusalToClone } from './refusal-to-clone.ts'
 

@@ -1,7 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { notReady } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
-import { isoTime } from '../../core/wording.ts'
 import { parseAddress } from '../config/address.ts'
 import { ConfigError } from '../config/config-error.ts'
 import { reachable } from '../config/processes.ts'
@@ -67,31 +66,6 @@ export function endpointsOf({ http, peer }: NodeTls): readonly TlsEndpoint[] {
 
 export function hasFailedReload(tls: NodeTls): boolean {
   return endpointsOf(tls).some(({ options }) => options.files.failure !== null)
-}
-
-/** The entry of one listener in `/admin/status`. Times are in ISO 8601. */
-interface TlsDescription {
-  readonly listener: TlsListener
-  readonly serial: string
-  readonly expires: string
-  readonly caExpires: string | null
-  readonly allowPlain: boolean
-  readonly reloadFailure: string | null
-}
-
-/** Describes the listeners that use TLS. */
-export function describeTls(tls: NodeTls): TlsDescription[] {
-  return endpointsOf(tls).map(({ options: { listener, files, allowPlain } }) => {
-    const { expiry, caExpiry } = files.path
-    return {
-      listener,
-      serial: files.current.leaf.serialNumber,
-      expires: isoTime(expiry.endMs),
-      caExpires: caExpiry === null ? null : isoTime(caExpiry.endMs),
-      allowPlain,
-      reloadFailure: files.failure
-    }
-  })
 }
 
 /** Returns null for a listener without TLS. */

@@ -2,8 +2,8 @@ import type { ServerResponse } from 'node:http'
 import { Type } from 'typebox'
 import { AnnealError, messageOf } from '../../../core/errors.ts'
 import type { Log } from '../../../core/ports.ts'
-import { count, text } from '../../../core/schema-parts.ts'
 import type { StorageApi } from '../../api/repair-api.ts'
+import { cloneRequestSchema } from '../../api/repair-schemas.ts'
 import { rootName } from '../../gateway/authenticator.ts'
 import type { App } from '../http-context.ts'
 import { adminRoute } from './admin-route.ts'
@@ -13,22 +13,11 @@ const files = {
   description: 'Files of the database, in a form that only the same release needs to read',
   content: { [contentType]: { schema: Type.String({ format: 'binary' }) } }
 }
-const body = Type.Object(
-  {
-    receiver: Type.String({ maxLength: 64, description: 'The id of the member that is cloned' }),
-    format: count('The format of its data directory'),
-    opening: text('From the previous round; empty in the first'),
-    tables: text(
-      'The numbers of the tables that have arrived, with commas. That of a value file begins with v'
-    )
-  },
-  { additionalProperties: false }
-)
 const round = adminRoute(
   'Send one round of files to `anneal clone`',
   { 200: files },
   ['conflict', 'not_ready', 'overloaded'],
-  { body }
+  { body: cloneRequestSchema }
 )
 
 /** `/admin/clone`. It hands out the whole database, including the records of the tokens, so it needs the root token. */

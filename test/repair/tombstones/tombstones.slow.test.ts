@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { partitionsHeld } from '../../../server/admin/trees-report.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { partitionsHeld } from '../../../storage/merkle/trees-report.ts'
 import { quarantineKey } from '../../simulator/checks/quarantine-check.ts'
 import { bucket } from '../../simulator/workload/written-values.ts'
 import { SimCluster } from '../../simulator/world/sim-cluster.ts'

@@ -1,7 +1,7 @@
 import { fullRoundIntervals } from '../../../repair/schedule/round-planner.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
+import { partitionsHeld } from '../../../server/admin/trees-report.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { partitionsHeld } from '../../../storage/merkle/trees-report.ts'
 import { isMalformed, parseDueRowKey, parseObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Version, Versions } from '../../../storage/versions/version.ts'

@@ -1,6 +1,7 @@
 import { allPartitions } from '../../ring/ring.ts'
-import type { MerkleTrees } from './merkle-trees.ts'
-import type { TreeKeeper } from './tree-keeper.ts'
+import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
+import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
+import type { TreeReport } from '../api/repair-api.ts'
 
 interface TreesSource {
   readonly trees: MerkleTrees
@@ -13,16 +14,6 @@ export function partitionsHeld({ trees, isReplica }: Omit<TreesSource, 'keeper'>
   return allPartitions(trees).filter(
     (partition) => isReplica(partition) || trees.keysIn(partition) > 0
   )
-}
-
-export interface TreeReport {
-  readonly partition: number
-  readonly keys: number
-  readonly root: string
-  /** Present only with `verify`. */
-  readonly verified?: boolean
-  /** The faulty leaves, if any. */
-  readonly leaves?: readonly number[]
 }
 
 /** Describes each tree. With `verify`, recomputes it from the rows first. */
