@@ -1,4 +1,3 @@
-import type { Tracer } from '../../core/trace.ts'
 import { deadlinesByTick } from '../../core/waiting.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { AtomicWrites } from '../atomic/atomic-writes.ts'
@@ -37,9 +36,13 @@ import { type NodeNetwork, openNetwork } from './open-network.ts'
 import { openHistory, openOperations } from './open-operations.ts'
 import { openGovernor, openRepair } from './open-repair.ts'
 import { openReplica, type Replica } from './open-replica.ts'
-import { abandonStorage, type NodeStorage, openNodeStorage } from './open-storage.ts'
+import {
+  abandonStorage,
+  type NodeStorage,
+  openNodeStorage,
+  type StorageState
+} from './open-storage.ts'
 import { openWatches } from './open-watches.ts'
-import { peerHandlersOf } from './peer-handlers.ts'
 import { PeerService } from './peer-service.ts'
 
 /** The parts on which the coordinators are built. */
@@ -67,7 +70,7 @@ export async function createNode(ports: NodePorts): Promise<Node> {
   try {
     const node = await openParts({ ports, metrics, marks, storage })
     exposeMetrics(node, ports)
-    await node.peers.listen(peerServiceOf(node, ports.tracer))
+    await node.peers.listen(new PeerService(node, ports.tracer))
     return node
   } catch (thrown) {
     await abandonStorage(storage)
@@ -135,6 +138,7 @@ async function openParts({
 function coordinatorContextOf(parts: NodeParts): PaxosContext {
   const { ports, storage, network, replica, handoff } = parts
   const { cluster, peers, clock, placement } = network
+  const { fullDisk, failure }: StorageState = storage.storageState
   return {
     config: ports.config,
     log: ports.log,
@@ -148,7 +152,7 @@ function coordinatorContextOf(parts: NodeParts): PaxosContext {
     marks: parts.marks,
     store: storage.store,
     counts: storage.counts,
-    fullDisk: storage.storageState.fullDisk,
+    fullDisk,
     selfId: network.selfId,
     cluster,
     peers,
@@ -160,8 +164,7 @@ function coordinatorContextOf(parts: NodeParts): PaxosContext {
     partitionOf: placement.partitionOf,
     replicasOf: placement.replicasOf,
     regionOf: cluster.regionOf,
-    isRunning: (id) =>
-      id === network.selfId ? storage.storageState.failure() === null : peers.hasWorkingStorage(id),
+    isRunning: (id) => (id === network.selfId ? failure() === null : peers.hasWorkingStorage(id)),
     local: replica.local,
     ingest: replica.ingest,
     standings: replica.standings,
@@ -207,26 +210,4 @@ function exposeMetrics(node: Node, { isSalvaged }: NodePorts): void {
     entropyMetrics(repair.entropy, cluster)
   ]
   for (const table of tables) metrics.expose(table)
-}
-
-function peerServiceOf(node: Node, tracer: Tracer | null): PeerService {
-  return new PeerService({
-    selfId: node.id,
-    log: node.log,
-    tracer,
-    epochMismatches: node.metrics.epochMismatches,
-    cluster: node.cluster,
-    peers: node.peers,
-    clock: node.clock,
-    storageState: node.storageState,
-    health: node.health,
-    needsRepair: node.replica.needsRepair,
-    lacksRows: () => !node.replica.filled.isComplete() || node.cluster.standing.hadLoss,
-    handoff: node.handoff,
-    repair: node.repair,
-    lifecycle: node.lifecycle,
-    transitions: node.requests.transitions,
-    fenceTimeoutMs: node.config.http.defaultTimeoutMs,
-    handlersOf: (service) => peerHandlersOf(node, service)
-  })
 }
