@@ -1,3 +1,4 @@
+import type { Parts } from '../../../core/bytes.ts'
 import { valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import type { KeyView } from '../../data/data-request.ts'
 import { attributesOf } from './value-formats.ts'
@@ -6,7 +7,7 @@ import { attributesOf } from './value-formats.ts'
  * Encodes what a HEAD tells about a key that has a value, as JSON. `storedBytes` are those of its values, which the view may
  * lack. Siblings have the attributes of the latest one, and the expiry of the one that lives longest.
  */
-export function keyDetails(key: string, view: KeyView, storedBytes: number): Buffer[] {
+export function keyDetails(key: string, view: KeyView, storedBytes: number): Parts {
   const { siblings, etag, context } = view
   const latest = siblings.reduce((a, b) => (b.timeMs > a.timeMs ? b : a))
   const expiries = siblings.map((one) => one.expiresAtMs)
@@ -15,5 +16,5 @@ export function keyDetails(key: string, view: KeyView, storedBytes: number): Buf
   const size = latest.value === null ? null : valueBytesOf(siblings) || storedBytes
   const attributes = attributesOf({ ...latest, expiresAtMs })
   const details = { key, size, siblings: siblings.length, ...attributes, etag, context }
-  return [Buffer.from(JSON.stringify(details))]
+  return [JSON.stringify(details)]
 }

@@ -1,6 +1,6 @@
 import type { FastifyReply } from 'fastify'
 import type { Static } from 'typebox'
-import { totalLength } from '../../../core/bytes.ts'
+import { bytesOfParts, type Parts, totalLength } from '../../../core/bytes.ts'
 import { AnnealError, badParameter } from '../../../core/errors.ts'
 import { keyText } from '../../../core/key-text.ts'
 import { answerHeadBytesMax, pageValueBytesMax } from '../../../core/limits.ts'
@@ -24,12 +24,12 @@ type ListQuery = Static<typeof listKeysSchema.querystring>
 interface ShownPage {
   readonly keys: readonly string[]
   /** One JSON object for each key, in parts. Null without `values` or `details`. */
-  readonly items: readonly Buffer[][] | null
+  readonly items: readonly Parts[] | null
   readonly last: Buffer | null
 }
 
 /** One key of a page, null if it was deleted meanwhile, or the error of its read. */
-type Shown = { readonly key: string; readonly item: Buffer[] } | null | AnnealError
+type Shown = { readonly key: string; readonly item: Parts } | null | AnnealError
 
 /**
  * The longest cursor that is also sent as a header. A cursor contains a key, and a longer one is sent only in the body.
@@ -39,7 +39,6 @@ const ndjson = 'application/x-ndjson'
 /** A page does this much in one tick. A key that needs no read costs a quarter of one. */
 const readsAtOnce = 32
 const viewCost = 1 / 4
-const newline = Buffer.from('\n')
 
 type ListingApi = Pick<NodeApi, 'keys' | 'listKeys'>
 
@@ -101,7 +100,7 @@ async function sendPage(
       : keys.map((key) => `${JSON.stringify({ key })}\n`).join('') + end
   const body = isJson
     ? jsonWithList({ keys, cursor }, content === 'values' ? 'items' : 'details', items)
-    : [...items.flatMap((item) => [...item, newline]), Buffer.from(end)]
+    : bytesOfParts([...items.flatMap((item) => [...item, '\n']), end])
   sendResponse(reply, { status: 200, headers: {}, body })
   return undefined
 }
@@ -168,7 +167,7 @@ async function showItems(
   // After half of the time that is left, the page ends with the keys that have been read.
   const endMs = clock.monotonic() + options.deadline.leftMs / 2
   const keys: string[] = []
-  const items: Buffer[][] = []
+  const items: Parts[] = []
   let done = 0
   const upToDone = () => ({ keys, items, last: entries[done - 1]?.key ?? null })
   while (done < entries.length) {

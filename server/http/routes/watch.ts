@@ -1,6 +1,6 @@
 import { setTimeout } from 'node:timers/promises'
 import type { FastifyReply } from 'fastify'
-import { totalLength } from '../../../core/bytes.ts'
+import { bytesOfParts, totalLength } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Log } from '../../../core/ports.ts'
 import { operation, optionalFields, text, yesOrNo } from '../../../core/schema-parts.ts'
@@ -205,7 +205,9 @@ class EventStream implements StreamClient {
 
   #dataOf(event: WatchEvent): Buffer[] {
     if (event.type === 'put' && this.#content === 'values')
-      return encodedViews.getOrInsertComputed(event.view, () => readResult(event.view, event.key))
+      return encodedViews.getOrInsertComputed(event.view, () =>
+        bytesOfParts(readResult(event.view, event.key))
+      )
     if (!('key' in event)) return [Buffer.from('{}')]
     const change: ChangeJson = {
       key: event.key,

@@ -11,7 +11,7 @@ import { unlessDamaged } from '../../../storage/rows/damage.ts'
 import { type KeyRange, scanIndex } from '../../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
-import { rowOnly } from '../../../storage/rows/row-loader.ts'
+import { rowBorrowed, rowOnly } from '../../../storage/rows/row-loader.ts'
 import {
   encodeObject,
   isLargeValue,
@@ -164,11 +164,12 @@ async function describeRows(
   }
   const rows: (ListedRow | null)[] = []
   const loads: Promise<unknown>[] = []
+  const needs = request.kind === 'digestKeys' ? rowBorrowed : rowOnly
   try {
     for (const key of keys) {
       const at = rows.push(null) - 1
       if (!isServed(key)) continue
-      const loading = store.withRows(key, rowOnly, () => {
+      const loading = store.withRows(key, needs, () => {
         rows[at] = describe(key)
       })
       if (loading instanceof Promise) loads.push(loading)
@@ -192,8 +193,8 @@ function describeRow(
   if (row === null || (!withDead && isLockedObject(row.objectBytes))) return listed
   const { objectHash, objectBytes } = row
   const isShort = objectBytes.length <= smallRowBytesMax
-  // The hash is a view of the row, and would keep all of it in memory.
-  listed.objectHash = isShort ? objectHash : new Uint8Array(objectHash)
+  // The hash is a view of the row, and would keep all of it in memory. A digest only borrows the row.
+  listed.objectHash = isShort && kind !== 'digestKeys' ? objectHash : new Uint8Array(objectHash)
   // A plain object is live and small, so a digest does without its versions.
   if (kind === 'digestKeys' && isShort && isPlainObject(objectBytes)) {
     listed.live = true
