@@ -1,10 +1,10 @@
 import type { Clock } from '../../core/ports.ts'
 
 /**
- * An overloaded node runs as many requests as it finishes in this time, which thus becomes their mean latency. The slow ones take
- * three times as long, and must still end within a second.
+ * An overloaded node runs as many requests as it finishes in this time, which thus becomes their mean latency. Each of them needs a
+ * connection. With 330 ms, accepting those connections took all the time of a slow machine, and no request succeeded for seconds.
  */
-const latencyMs = 330
+const latencyMs = 110
 /** That time doubles in this period without departures, so that patient clients get their queue back. */
 const latencyDoublesMs = 2500
 /** From this wait on, the queue is *standing*: the node gets more requests than it finishes. */

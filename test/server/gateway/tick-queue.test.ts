@@ -78,7 +78,7 @@ test('patient clients may queue up, and none of their requests is refused or exp
   assert.deepEqual(new Set(await Promise.all(waiting)), new Set(['delayed']))
 })
 
-test('once clients give up, the limit is what the node finishes in a third of a second, and then it grows back', async () => {
+test('once clients give up, the limit is what the node finishes in a ninth of a second, and then it grows back', async () => {
   const { own, time, fill, leave } = queueAt()
   const limitAfter = (ms: number) => {
     for (const endMs = time.ms + ms; time.ms < endMs; time.ms++)
@@ -90,7 +90,7 @@ test('once clients give up, the limit is what the node finishes in a third of a 
   leave(10)
   assert.equal(own.overload.isPresent, false, 'one client in a hundred shows nothing')
   leave(20)
-  assert.deepEqual([0, 5000, 3000].map(limitAfter), [660, 2640, Infinity])
+  assert.deepEqual([0, 5000, 3000].map(limitAfter), [220, 880, Infinity])
   await Promise.all(waiting)
 })
 
@@ -107,7 +107,7 @@ test('a standing queue holds the limit without further departures, and patient c
   const waiting = fill(2)
   leave(10)
   await Promise.all(waiting)
-  assert.deepEqual([await waitAfter(0), await waitAfter(20_000)], [330, 467])
+  assert.deepEqual([await waitAfter(0), await waitAfter(20_000)], [110, 156])
   assert.equal(await waitAfter(110_000), Infinity)
 })
 
