@@ -11,8 +11,10 @@ export interface TurnOptions {
 
 /** The longest wait for the background work of a store after its turn. */
 const settlingMs = 2000
+/** The stores take turns in their warm-up too. V8 drops the compiled code of a store that has long been idle. */
+const warmupTurnSeconds = 5
 
-/** Warms up each store in turn 0, and runs the other turns in changing order. The ratios compare the first store with each store. */
+/** Warms up the stores, and runs their turns in changing order. The ratios compare the first store with each store. */
 export async function runInTurns<Side extends { name: string; pids: readonly number[] }>(
   label: string,
   stores: readonly Side[],
@@ -21,9 +23,11 @@ export async function runInTurns<Side extends { name: string; pids: readonly num
   run: (store: Side, turn: number, durationMs: number) => Promise<RunReport>
 ) {
   const sides = stores.map((store) => ({ store, runs: [] as RunReport[] }))
-  for (let turn = 0; turn <= options.turns; turn++) {
+  const warmups = Math.max(1, Math.ceil(options.warmupSeconds / warmupTurnSeconds))
+  for (let round = 0; round < warmups + options.turns; round++) {
+    const turn = Math.max(0, round + 1 - warmups)
     progress(`${label}: ${turn === 0 ? 'warming up' : `turn ${turn} of ${options.turns}`}`)
-    const durationMs = 1000 * (turn === 0 ? options.warmupSeconds : options.seconds)
+    const durationMs = 1000 * (turn === 0 ? options.warmupSeconds / warmups : options.seconds)
     const first = turn % sides.length
     const rotated = [...sides.slice(first), ...sides.slice(0, first)]
     // Otherwise each of three stores would mostly follow the same one.
@@ -35,12 +39,12 @@ export async function runInTurns<Side extends { name: string; pids: readonly num
   }
   const peaks = await Promise.all(stores.map(({ pids }) => readPeakBytes(pids)))
   return sides.map(({ store, runs }, index) => {
-    const ratios = runs.map(({ opsPerSecond }, turn) =>
-      opsPerSecond === 0 ? null : (sides[0]?.runs[turn]?.opsPerSecond ?? 0) / opsPerSecond
+    const ratios = runs.map(({ opsPerSecond }, round) =>
+      opsPerSecond === 0 ? null : (sides[0]?.runs[round]?.opsPerSecond ?? 0) / opsPerSecond
     )
     // The warm-up counts only with its errors.
-    const summary = { ...summarizeRuns(runs.slice(1)), errors: addErrors(runs) }
+    const summary = { ...summarizeRuns(runs.slice(warmups)), errors: addErrors(runs) }
     const peakBytes = peaks[index] ?? null
-    return { store: store.name, ratio: spread(ratios.slice(1)), peakBytes, ...summary }
+    return { store: store.name, ratio: spread(ratios.slice(warmups)), peakBytes, ...summary }
   })
 }

@@ -34,7 +34,7 @@ export async function measureCommand(
         Buffer.concat((await run(['get', bucket, ownKey(plan, 0)])).output).length ===
           plan.valueBytes
       ),
-    put: () => run(['put', bucket, ownKey(plan, 0)], { input: randomBytes(plan.valueBytes) }),
+    put: () => run(['put', bucket, ownKey(plan, 0), '-'], { input: randomBytes(plan.valueBytes) }),
     ls: async () => expectAnswer((await run(['ls', bucket])).lines === keys),
     watch: async () =>
       expectAnswer(
