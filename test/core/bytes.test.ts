@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import * as fc from 'fast-check'
-import { ByteReader, ByteWriter, compareBytes, equalBytes } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, bytesOfParts, compareBytes, equalBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { lawRuns } from './law-runs.ts'
 
@@ -165,4 +165,19 @@ test('a reader returns each text as it was written, whichever similar ones came 
   )
   assert.equal(new ByteReader(Buffer.of(0xe9)).latin1(1), 'é')
   assert.throws(() => new ByteReader(Buffer.of(1, 0xe9)).string(), DecodeError)
+})
+
+test('the bytes of parts are those of each part, and a Buffer among them is not copied', () => {
+  const text = fc.oneof(fc.string({ unit: 'binary' }), fc.constant('\udc80'))
+  const part = fc.oneof(
+    text,
+    bytes().map((some) => Buffer.from(some))
+  )
+  const law = fc.property(fc.array(part), (parts) => {
+    const encoded = bytesOfParts(parts)
+    assert.deepEqual(Buffer.concat(encoded), Buffer.concat(parts.map((one) => Buffer.from(one))))
+    for (const one of parts)
+      if (Buffer.isBuffer(one) && one.length > 0) assert.ok(encoded.includes(one))
+  })
+  fc.assert(law)
 })

@@ -8,6 +8,7 @@ import {
   wholeRow,
   wholeRowUncached
 } from '../../../storage/rows/row-loader.ts'
+import { sealedPut } from '../../../storage/rows/row-operations.ts'
 import { counted } from '../counted-database.ts'
 import {
   keyOf,
@@ -22,9 +23,9 @@ import {
 const large = (letter: string) => letter.repeat(5000)
 
 /** Opens a store with room for three large values. */
-async function open() {
+async function open(adapt = (database) => database) {
   const { database, asked } = await counted()
-  const opened = await openStore(database, { valueCacheBytes: 20_000, ...withoutTrees })
+  const opened = await openStore(adapt(database), { valueCacheBytes: 20_000, ...withoutTrees })
   const { store } = opened
   const run = async <T>(name: string, needs: Needs, use: () => T) =>
     whenSettled(opened, Promise.resolve(store.withRows(keyOf(name), needs, use)))
@@ -58,6 +59,21 @@ test('a large value is read from the disk once, until it is replaced or evicted'
   assert.equal(await read('k'), 'bc 0', 'one read evicts nothing')
   for (const name of ['x', 'y', 'z']) await read(name)
   assert.equal(await read('k'), 'bc 2')
+})
+
+test('with value files, the successor of a cached value is cached too, and no other new value', async () => {
+  const place = { file: 1, offset: 0, length: 0 }
+  const { write, read } = await open((database) => ({
+    ...database,
+    values: { put: (key, value) => ({ type: 'put', key, value, place }), isLost: () => false },
+    batch: (all) =>
+      database.batch(all.map((one) => (one.place ? sealedPut(one.key, one.value) : one)))
+  }))
+  await write('k', large('a'))
+  await write('k', large('b'))
+  assert.equal(await read('k'), 'b 1')
+  await write('k', large('c'))
+  assert.deepEqual([await read('k'), await read('k', wholeRowUncached)], ['c 0', 'c 1'])
 })
 
 test('exports that exceed the cache evict no value', async () => {
