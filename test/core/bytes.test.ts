@@ -167,7 +167,7 @@ test('a reader returns each text as it was written, whichever similar ones came 
   assert.throws(() => new ByteReader(Buffer.of(1, 0xe9)).string(), DecodeError)
 })
 
-test('the bytes of parts are those of each part, and a Buffer among them is not copied', () => {
+test('the bytes of parts are those of each part, and a Buffer among them is not copied', async () => {
   const text = fc.oneof(fc.string({ unit: 'binary' }), fc.constant('\udc80'))
   const part = fc.oneof(
     text,
@@ -179,5 +179,5 @@ test('the bytes of parts are those of each part, and a Buffer among them is not 
     for (const one of parts)
       if (Buffer.isBuffer(one) && one.length > 0) assert.ok(encoded.includes(one))
   })
-  fc.assert(law)
+  await fc.assert(law)
 })
