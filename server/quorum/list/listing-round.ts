@@ -251,7 +251,7 @@ export class ListingRound {
     const poll: ListingPoll = { heard, awaited, answers: new Map(), pending: new Set() }
     const asked = new Map<string, Promise<Answer>>()
     let isOpen = true
-    /** Starts the time after which the nodes that were asked first are late. */
+    /** Starts the time after which the first nodes are late. Assigned to a field, V8 would create it in the old heap, where it keeps all rows alive. */
     const planSpeculation = () => {
       const delayMs = Math.min(latencies.speculationDelayMs(all, first), deadline.leftMs / 2)
       timers.clear(this.#speculation)

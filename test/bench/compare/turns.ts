@@ -11,7 +11,7 @@ export interface TurnOptions {
 
 /** The longest wait for the background work of a store after its turn. */
 const settlingMs = 2000
-/** The stores take turns in their warm-up too. V8 drops the compiled code of a store that has long been idle. */
+/** The stores take turns in their warm-up too. Otherwise the first would be idle for longest before its runs. */
 const warmupTurnSeconds = 5
 
 /** Warms up the stores, and runs their turns in changing order. The ratios compare the first store with each store. */
