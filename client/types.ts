@@ -62,7 +62,8 @@ export interface WriteResult extends Revised {
 }
 
 /** A number of replicas, or a name for one. */
-export type Quorum = number | 'one' | 'quorum' | 'all' | 'local_quorum' | 'each_quorum'
+export type Quorum =
+  number | 'one' | 'quorum' | 'all' | 'local_quorum' | 'each_quorum' | 'available'
 
 /** The options that every call on keys accepts. */
 export interface CallOptions {

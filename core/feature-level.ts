@@ -12,6 +12,8 @@ export const accessRecordsLevel = 5
 export const valueFilesLevel = 5
 /** From this level on, a replica may answer a listing with a digest of its keys. */
 export const listingDigestsLevel = 5
+/** From this level on, a request or a bucket may have the quorum `available`. */
+export const availableQuorumLevel = 5
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */
 export function featureLevelProblem(node: string, levelMax: number, level: number): string | null {

@@ -26,7 +26,14 @@ export function countedRegion(
   return replication.has(unnamedRegion) ? unnamedRegion : (member?.region ?? unnamedRegion)
 }
 
-export const quorumNames = ['one', 'quorum', 'all', 'local_quorum', 'each_quorum'] as const
+export const quorumNames = [
+  'one',
+  'quorum',
+  'all',
+  'local_quorum',
+  'each_quorum',
+  'available'
+] as const
 
-/** How many replicas must respond. `quorum` is a majority. */
+/** How many replicas must respond. `quorum` is a majority, and `available` is one if that can be had. */
 export type QuorumSpec = number | (typeof quorumNames)[number]

@@ -45,8 +45,13 @@ export interface BucketsApi {
   describe(bucket: string): Promise<SizedBucket>
   /** Lists the buckets that have keys or properties and that the grant includes. Errors: `bad_parameter` for the cursor. */
   list(grant: Grant, limit: number, cursor: string | null): Promise<BucketListPage>
-  /** Sets the named properties, and resolves with all properties. Errors: as `changeBucket` and `Tenants.allowedChange`. */
-  change(grant: Grant, bucket: string, change: Partial<BucketProperties>): Promise<BucketProperties>
+  /** Sets the named properties, and resolves with all properties. Errors: as `ensureProperties` and `Tenants.allowedChange`. */
+  change(
+    grant: Grant,
+    bucket: string,
+    change: Partial<BucketProperties>,
+    onMinority: () => void
+  ): Promise<BucketProperties>
   /** Drops the keys and the properties of a bucket. A tenant's drop keeps the quotas. Errors: as `dropBucket`. */
   drop(grant: Grant, bucket: string): Promise<void>
 }

@@ -63,6 +63,8 @@ export interface StatisticsApi {
   exposeGauges(read: () => GaugeTable): void
   countResponse(operation: string, status: number): void
   countProblem(code: ErrorCode): void
+  /** Counts a response, or a result in a batch, that has the mark of a minority. */
+  countMinority(): void
   /** Counts a data request that this node has not served because it has too many. */
   countShed(): void
   countBucketRequests(bucket: string, count: number): void

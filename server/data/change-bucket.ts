@@ -30,6 +30,7 @@ import type { EncodedRecord } from '../cluster/table/records.ts'
 import type { Peers } from '../peers/peers.ts'
 import { type Reach, spread } from '../peers/spread-records.ts'
 import type { DiskWatch } from '../process/disk-watch.ts'
+import { checkQuorumLevel } from '../quorum/available-quorum.ts'
 import type { Listings } from '../quorum/list/listings.ts'
 import type { BucketTransitions } from './bucket-transitions.ts'
 import type { DataService } from './data-service.ts'
@@ -74,6 +75,40 @@ export function changeBucket(
 ): Promise<BucketRecord> {
   const call = new BucketCall(node, bucket)
   return call.run(() => call.change(change))
+}
+
+/**
+ * Like `changeBucket`, but needs no majority if the bucket already has these properties, as far as this node knows. So an
+ * application that sets them at its start can start during a partition. `onMinority` is called in that case.
+ */
+export async function ensureProperties(
+  node: BucketCoordinator,
+  bucket: string,
+  change: Partial<BucketProperties>,
+  onMinority: () => void
+): Promise<BucketRecord> {
+  const before = node.cluster.bucketRecord(bucket)
+  try {
+    return await changeBucket(node, bucket, change)
+  } catch (thrown) {
+    const { code } = AnnealError.from(thrown)
+    const after = node.cluster.bucketRecord(bucket)
+    const hasNoMajority = code === 'quorum_unavailable' || code === 'overloaded'
+    if (!hasNoMajority || !hasProperties(before, change) || !hasProperties(after, change))
+      throw thrown
+    onMinority()
+    return after
+  }
+}
+
+/** A record in a transition does not count, because the bucket may have been dropped. */
+function hasProperties(
+  { properties, transition }: BucketRecord,
+  change: Partial<BucketProperties>
+): boolean {
+  const isAsWanted = (name: keyof BucketProperties) =>
+    change[name] === undefined || change[name] === (properties[name] ?? null)
+  return transition === undefined && isAsWanted('type') && settingNames.every(isAsWanted)
 }
 
 /**
@@ -141,6 +176,7 @@ class BucketCall {
   async change(change: Partial<BucketProperties>): Promise<void> {
     const { cluster, selfId, clock } = this.#node
     const { type, ...settings } = change
+    for (const name of ['r', 'w'] as const) checkQuorumLevel(cluster, name, settings[name])
     const hasWantedType = () => type === undefined || type === this.#record.properties.type
     const setting = settingNames.find((name) => settings[name] !== undefined)
     const hasSettings = setting !== undefined

@@ -22,7 +22,9 @@ export function withDatabaseQuorums<Request extends RequestOptions>(
     const spec = quorumSpecFor(context, name, bucket, request)
     const isFew =
       typeof spec === 'number' && spec >= 1 && spec < majority(replicaCount(replication))
-    return isFew || spec === 'one' || spec === 'local_quorum' ? 'quorum' : spec
+    return isFew || spec === 'one' || spec === 'local_quorum' || spec === 'available'
+      ? 'quorum'
+      : spec
   }
   return { ...request, r: raised('r'), w: raised('w') }
 }

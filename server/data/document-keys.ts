@@ -171,14 +171,15 @@ export class DocumentKeys extends QuorumKeys implements KeyService {
     request: Started<PatchRequest>,
     seen: ClientContext | null
   ): Promise<Versions> {
-    const { versions } = await this.readWithinReach(bucket, key, request, request.r, seen)
+    const r = this.readQuorumBeforeWrite(bucket, request)
+    const { versions } = await this.readWithinReach(bucket, key, request, r, seen)
     if (request.onlySeen) this.checkAllSeen(versions, seen)
     return versions
   }
 
   protected async viewOf(
     key: ObjectKey,
-    { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy'>,
+    { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy' | 'isMinority'>,
     request: RequestOptions,
     atMs = this.context.clock.now()
   ): Promise<KeyView> {

@@ -89,6 +89,7 @@ export async function listKeys<Shown extends Pick<ListedPage, 'last'>>(
             ? request.valueMemory
             : undefined,
         trace: options.trace,
+        onMinority: options.onMinority,
         r: quorumSpecFor(
           { cluster, config },
           'r',

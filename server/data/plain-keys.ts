@@ -62,7 +62,8 @@ export class PlainKeys extends QuorumKeys implements KeyService {
     write: PutWrite,
     request: Started<PutRequest>
   ): Promise<WriteReply> {
-    const { versions } = await this.readWithinReach(bucket, key, request, request.r, null)
+    const r = this.readQuorumBeforeWrite(bucket, request)
+    const { versions } = await this.readWithinReach(bucket, key, request, r, null)
     const { keptSibling } = request
     const live = liveVersions(versions, this.context.clock.now()).filter(
       (version) => keptSibling === undefined || listsEtag(keptSibling, etagOf(version))
@@ -221,7 +222,7 @@ export class PlainKeys extends QuorumKeys implements KeyService {
 
   protected viewOf(
     key: ObjectKey,
-    { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy'>
+    { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy' | 'isMinority'>
   ): KeyView {
     const { clock, contextEntriesMax } = this.context
     const nowMs = clock.now()

@@ -13,6 +13,7 @@ import type {
   Write,
   WriteContext
 } from '../../storage/versions/write.ts'
+import { checkQuorumLevel } from '../quorum/available-quorum.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { noReplicas } from '../quorum/quorum.ts'
 import type { KeyReadResult } from '../quorum/read/quorum-read.ts'
@@ -109,7 +110,15 @@ export abstract class QuorumKeys {
   ): Promise<KeyReadResult> {
     const r = quorumSpecFor(this.context, 'r', bucket, request)
     const sloppy = request.sloppy ?? this.context.config.replication.sloppy
-    return this.#reads.read(key, { r, sloppy, atLeast }, request)
+    const reading = this.#reads.read(key, { r, sloppy, atLeast }, request)
+    return r === 'available' ? reportingMinority(reading, request) : reading
+  }
+
+  /** Returns the quorum of a read before a write. A write that is to stay available must not fail at its read, unless the request names `r`. */
+  protected readQuorumBeforeWrite(bucket: string, request: RequestOptions): QuorumSpec {
+    const r = quorumSpecFor(this.context, 'r', bucket, request)
+    if (r !== 'quorum' || request.r !== undefined) return r
+    return quorumSpecFor(this.context, 'w', bucket, request) === 'available' ? 'available' : r
   }
 
   /** Reads a key for a write that has not started. Errors: those of `read`, with the detail `stored: false`. */
@@ -118,7 +127,8 @@ export abstract class QuorumKeys {
     key: ObjectKey,
     request: Started<RequestOptions>
   ): Promise<KeyReadResult> {
-    return this.read(bucket, key, request, null).catch((thrown: unknown) => {
+    const r = this.readQuorumBeforeWrite(bucket, request)
+    return this.read(bucket, key, { ...request, r }, null).catch((thrown: unknown) => {
       throw notStored(thrown)
     })
   }
@@ -131,7 +141,7 @@ export abstract class QuorumKeys {
     bucket: string,
     key: ObjectKey,
     request: Started<RequestOptions>,
-    r: QuorumSpec | undefined,
+    r: QuorumSpec,
     atLeast: ClientContext | null
   ): Promise<KeyReadResult> {
     try {
@@ -151,7 +161,7 @@ export abstract class QuorumKeys {
    * answer such a read alone, and the write needs `w` replicas anyway.
    */
   protected deleteReadQuorum(bucket: string, request: RequestOptions): QuorumSpec {
-    const r = quorumSpecFor(this.context, 'r', bucket, request)
+    const r = this.readQuorumBeforeWrite(bucket, request)
     if (r !== 1 && r !== 'one') return r
     const w = quorumSpecFor(this.context, 'w', bucket, request)
     const replicas = replicaCount(this.context.cluster.ring.replication)
@@ -188,22 +198,34 @@ export abstract class QuorumKeys {
       sloppy: request.sloppy ?? this.context.config.replication.sloppy,
       returnObject: change.kind === 'patch' || request.returnObject === true
     }
-    return this.#writes.write(key, change, terms, request)
+    const writing = this.#writes.write(key, change, terms, request)
+    return terms.w === 'available' ? reportingMinority(writing, request) : writing
   }
 }
 
-function listedResultOf(versions: Versions): KeyReadResult {
-  return { versions, ...noReplicas, isSloppy: false }
+async function reportingMinority<Result extends { readonly isMinority: boolean }>(
+  step: Promise<Result>,
+  { onMinority }: RequestOptions
+): Promise<Result> {
+  const result = await step
+  if (result.isMinority) onMinority?.()
+  return result
 }
 
-/** Returns `r` or `w`: that of the request, or else that of the bucket, or else that of the node. */
+function listedResultOf(versions: Versions): KeyReadResult {
+  return { versions, ...noReplicas, isSloppy: false, isMinority: false }
+}
+
+/** Returns `r` or `w`: that of the request, or else that of the bucket, or else that of the node. Errors: `bad_parameter`. */
 export function quorumSpecFor(
   { cluster, config }: Pick<CoordinatorContext, 'cluster' | 'config'>,
   name: 'r' | 'w',
   bucket: string,
   request: RequestOptions
 ): QuorumSpec {
-  return request[name] ?? cluster.propertiesOf(bucket)[name] ?? config.replication[name]
+  const spec = request[name] ?? cluster.propertiesOf(bucket)[name] ?? config.replication[name]
+  checkQuorumLevel(cluster, name, spec)
+  return spec
 }
 
 /** Checks the conditions of a write against a read. Errors: `precondition_failed`. */

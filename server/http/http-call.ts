@@ -49,6 +49,7 @@ export class HttpCall implements Caller, WatchClient {
   #bodyHold: Hold | null = null
   /** The memory of a large response, until the client has read it. */
   #responseHold: Hold | null = null
+  #isMinority = false
 
   constructor(
     http: HttpContext,
@@ -176,6 +177,16 @@ export class HttpCall implements Caller, WatchClient {
     if (!hold.tryGrow(bytes - hold.amount)) hold.resize(bytes)
   }
 
+  get isMinority(): boolean {
+    return this.#isMinority
+  }
+
+  /** Marks the response as one that had no majority. An error has the mark too, because a condition may have failed on old data. */
+  markMinority(): void {
+    if (!this.#isMinority) this.http.gateway.statistics.countMinority()
+    this.#isMinority = true
+  }
+
   /** Returns the headers that every response has, unless its route sets them. */
   commonHeaders(): Record<string, string> {
     const { nodeId } = this.http.environment
@@ -185,6 +196,7 @@ export class HttpCall implements Caller, WatchClient {
       const version = this.http.ringVersion()
       if (version !== theirs) headers['x-ring-version'] = version
     }
+    if (this.#isMinority) headers['x-minority'] = 'true'
     if (this.#connection.isDraining()) headers['connection'] = 'close'
     return headers
   }

@@ -38,7 +38,7 @@ import type { RepairApi, StorageApi, WatermarkReport } from '../api/repair-api.t
 import type { LocalStatus, StatusApi } from '../api/status-api.ts'
 import { hasAllBuckets } from '../cluster/access/permissions.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
-import { changeBucket, dropAllButQuotas, dropBucket } from '../data/change-bucket.ts'
+import { dropAllButQuotas, dropBucket, ensureProperties } from '../data/change-bucket.ts'
 import { listKeys } from '../data/list-keys.ts'
 import { describeSlowness } from '../health/slowness.ts'
 import { spread } from '../peers/spread-records.ts'
@@ -132,6 +132,7 @@ function statisticsOf({ metrics, overview, foreground, cluster }: Node): Statist
     exposeGauges: (read) => metrics.expose(read),
     countResponse: (operation, status) => metrics.countResponse(operation, status),
     countProblem: (code) => metrics.countProblem(code),
+    countMinority: () => metrics.minorityAnswers.inc(),
     countBucketRequests: (bucket, count) =>
       usage.bucketRequests.add(bucket, count, cluster.buckets.get(bucket) !== undefined),
     countTokenRequests: (tokenName, count) => usage.tokenRequests.add(tokenName, count),
@@ -158,9 +159,9 @@ function bucketsOf(node: Node): BucketsApi {
     checkName: (bucket) => data.checkName('bucket', bucket),
     describe: (bucket) => catalog.describe(bucket),
     list: (grant, limit, cursor) => catalog.list(grant, limit, cursor),
-    async change(grant, bucket, change) {
+    async change(grant, bucket, change, onMinority) {
       const allowed = await requests.tenants.allowedChange(grant, bucket, change)
-      return (await changeBucket(node, bucket, allowed)).properties
+      return (await ensureProperties(node, bucket, allowed, onMinority)).properties
     },
     async drop(grant, bucket) {
       // Even the drop of a bucket that never existed leaves a record.

@@ -338,7 +338,9 @@ function sourceOf(
         config.replication.w,
         ...cluster.buckets.all.map(({ properties }) => properties.w)
       ]
-      const counts = specs.map((w) => (w === 'one' ? 1 : w)).filter((w) => typeof w === 'number')
+      const counts = specs
+        .map((w) => (w === 'one' || w === 'available' ? 1 : w))
+        .filter((w) => typeof w === 'number')
       return Math.min(...new Set(counts))
     },
     unreachableFallbacks: (partition) =>

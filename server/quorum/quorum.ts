@@ -99,7 +99,7 @@ function groupsOf(
   const majorityAmong = (count: number) => Math.min(majority(count), placed)
   if (spec === 'all') return [{ replicas, needed: placed }]
   const plain = [{ replicas, needed: majorityAmong(total) }]
-  if (spec === 'quorum') return plain
+  if (spec === 'quorum' || spec === 'available') return plain
   const groups = [...layout.replication]
     .filter(([name]) => spec === 'each_quorum' || name === localRegion)
     .map(([name, count]) => ({

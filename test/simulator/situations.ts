@@ -62,6 +62,14 @@ export const everyRequest: Situation = ({ healing }) => ({
   healing: { ...healing, intervalMs: 5000, bytesPerSecondMax: 16 * mebi, scrubPeriodMs: 600_000 }
 })
 
+/** Like `everyRequest`, with so many splits that the quorum `available` often has no majority. */
+export const manySplits: Situation = (drawn) => ({
+  ...everyRequest(drawn),
+  durationMs: 30_000,
+  coldKeys: 60,
+  faults: { ...noFaults, split: 12 }
+})
+
 /** The drawn life, in which the clients of many writes leave. */
 export const leavingClients: Situation = () => ({ leaving: 0.3 })
 

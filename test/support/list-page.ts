@@ -38,7 +38,15 @@ export async function listPage(
     reverse
   }
   const range = after ? keysAfter(whole, after) : whole
-  const request = { range, limit, withDead: false, r, sloppy, timeoutMs }
+  const request = {
+    range,
+    limit,
+    withDead: false,
+    r,
+    sloppy,
+    timeoutMs,
+    onMinority: query.onMinority
+  }
   const valueMemory = query.values ? node.memory.clients.hold(thisNode) : undefined
   const { entries, last } = await node.requests.listings
     .page({ ...request, valueMemory })

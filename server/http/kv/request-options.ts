@@ -23,6 +23,7 @@ export function optionsOf(call: HttpCall, query: DataQuery): Started<RequestOpti
   return {
     r: quorumSpecOf(r),
     w: quorumSpecOf(w),
+    onMinority: () => call.markMinority(),
     deadline: ticket.deadline,
     grant: ticket.grant,
     sloppy,

@@ -80,7 +80,8 @@ export function registerBucketRoutes(app: App, buckets: BucketsApi): void {
     const named = namedIn(given)
     request.audited = { subject: named }
     await request.call.ticket.stillWanted()
-    return describe(bucket, await buckets.change(request.grant, bucket, named))
+    const onMinority = () => request.call.markMinority()
+    return describe(bucket, await buckets.change(request.grant, bucket, named, onMinority))
   }
 
   app.put('/buckets/:bucket', { schema: { ...put, params, body } }, (request) =>

@@ -93,13 +93,14 @@ async function sendPage(
   const { keys, items } = shown
   const isJson = !prefersOverJson(raw.headers.accept, ndjson)
   reply.type(isJson ? 'application/json; charset=utf-8' : ndjson)
+  const minority = call.isMinority || undefined
   const end = cursor === null ? '' : `${JSON.stringify({ cursor })}\n`
   if (items === null)
     return isJson
-      ? { keys, cursor }
+      ? { keys, cursor, minority }
       : keys.map((key) => `${JSON.stringify({ key })}\n`).join('') + end
   const body = isJson
-    ? jsonWithList({ keys, cursor }, content === 'values' ? 'items' : 'details', items)
+    ? jsonWithList({ keys, cursor, minority }, content === 'values' ? 'items' : 'details', items)
     : bytesOfParts([...items.flatMap((item) => [...item, '\n']), end])
   sendResponse(reply, { status: 200, headers: {}, body })
   return undefined

@@ -17,6 +17,7 @@ import {
   int64Amount,
   keepMetaSchema,
   keepTtlSchema,
+  minorityField,
   smallAmount,
   ttlSchema,
   writeQuery
@@ -82,7 +83,10 @@ const batchOperation = Type.Object(
 export type BatchOperation = Static<typeof batchOperation>
 
 export const batchResult = Type.Object(
-  { status: count('The status that the operation would have as a single request') },
+  {
+    status: count('The status that the operation would have as a single request'),
+    minority: minorityField
+  },
   {
     title: 'BatchResult',
     description:

@@ -11,7 +11,7 @@ export const keyParams = Type.Object({
 })
 
 const quorumChoices = (replicas: number | 'N') =>
-  `a number from 1 to ${replicas} (a key has ${replicas} ${replicas === 1 ? 'replica' : 'replicas'}), or a quorum name: one, quorum, all, local_quorum or each_quorum`
+  `a number from 1 to ${replicas} (a key has ${replicas} ${replicas === 1 ? 'replica' : 'replicas'}), or a quorum name: one, quorum, all, local_quorum, each_quorum or available`
 
 /** Marks a schema as a quorum, whose limits `withReplicas` adds. */
 export const quorumMark = { 'x-takes': quorumChoices('N') }
@@ -91,6 +91,10 @@ export const int64Amount = Type.String({
   'x-takes': 'a whole number that fits in 64 bits',
   description: 'A whole number of 64 bits, which may be negative; 1 if it is absent'
 })
+
+const minorityMeaning = 'true if the quorum `available` had no majority; absent otherwise'
+export const minorityHeader = { 'X-Minority': text(minorityMeaning) }
+export const minorityField = Type.Optional(Type.Boolean({ description: minorityMeaning }))
 
 export const dataErrors = ['bad_parameter', 'not_ready', 'overloaded'] as const
 export const quorumErrors = ['bad_key', ...dataErrors, 'quorum_unavailable', 'timeout'] as const

@@ -19,6 +19,7 @@ import {
   keepMetaSchema,
   keepTtlSchema,
   keyParams,
+  minorityHeader,
   quorumErrors,
   smallAmount,
   ttlSchema,
@@ -53,7 +54,8 @@ const quorumHeaders = {
     'In a consistent bucket: a decimal number of 64 bits that grows with each write of the key'
   ),
   'X-Replicas': text('Replicas that answered / were asked'),
-  'X-Hinted': text('The answers that came from fallbacks; absent if there are none')
+  'X-Hinted': text('The answers that came from fallbacks; absent if there are none'),
+  ...minorityHeader
 }
 const keyHeaders = { ...quorumHeaders, ETag: text('Identifies the write, or the set of siblings') }
 const deletedHeader = { 'X-Deleted': text('true if the key was deleted, or has expired') }

@@ -9,7 +9,7 @@ import {
   text,
   yesOrNo
 } from '../../../core/schema-parts.ts'
-import { dataQuery, quorumErrors } from './data.ts'
+import { dataQuery, minorityField, minorityHeader, quorumErrors } from './data.ts'
 
 export const listLimitDefault = 1000
 
@@ -49,11 +49,14 @@ const details = Type.Optional(
 const page = {
   description:
     'Keys in the order of their bytes. A page may be short, or empty, although it has a cursor',
-  headers: { 'X-Cursor': text('The cursor; absent on the last page, or if it is very long') },
+  headers: {
+    'X-Cursor': text('The cursor; absent on the last page, or if it is very long'),
+    ...minorityHeader
+  },
   content: {
     'application/json': {
       schema: Type.Object(
-        { keys: Type.Array(anyText), cursor, items, details },
+        { keys: Type.Array(anyText), cursor, minority: minorityField, items, details },
         { title: 'KeyPage' }
       )
     },

@@ -55,6 +55,8 @@ export interface ListingOptions {
   /** Nodes that do not count towards the quorum. */
   readonly without?: readonly string[]
   readonly trace?: Trace | undefined
+  /** See `RequestOptions`. */
+  readonly onMinority?: (() => void) | undefined
 }
 
 export interface PageRequest extends ListingOptions {

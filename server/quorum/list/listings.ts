@@ -15,6 +15,7 @@ import {
   type Versions
 } from '../../../storage/versions/version.ts'
 import { ownRequest, type RequestRecord } from '../../process/request-record.ts'
+import { majorityWaitMs } from '../available-quorum.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { PeerLatencies } from '../read/peer-latencies.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
@@ -64,6 +65,7 @@ interface ResolvingReads {
 const readsAtOnce = 32
 /** A round of consistent keys waits this long for all replicas, as the read of a proposer does. */
 const allReplicasMsMax = 1000
+const missedMajority: ReadonlySet<string> = new Set(['quorum_unavailable', 'timeout', 'overloaded'])
 
 /**
  * Lists keys in the order of their bytes. A round merges the index ranges of the nodes. A key on which
@@ -88,7 +90,25 @@ export class Listings {
    *
    * Errors: `bad_parameter`, `quorum_unavailable`, `timeout`, `not_ready`, `overloaded`.
    */
-  async page(request: PageRequest): Promise<KeyPage> {
+  page(request: PageRequest): Promise<KeyPage> {
+    if (request.r !== 'available') return this.#page(request)
+    const isConsistent = typeOf(request.range) === 'consistent'
+    return isConsistent ? this.#page({ ...request, r: 'quorum' }) : this.#availablePage(request)
+  }
+
+  async #availablePage(request: PageRequest): Promise<KeyPage> {
+    const { deadline } = ownRequest(this.#context.clock, request.timeoutMs)
+    try {
+      return await this.#page({ ...request, r: 'quorum', timeoutMs: majorityWaitMs(deadline) })
+    } catch (thrown) {
+      if (!missedMajority.has(AnnealError.from(thrown).code)) throw thrown
+      const page = await this.#page({ ...request, r: 'one', timeoutMs: deadline.leftMs })
+      request.onMinority?.()
+      return page
+    }
+  }
+
+  async #page(request: PageRequest): Promise<KeyPage> {
     const { clock, peers } = this.#context
     const { start, end } = request.range
     if (end !== null && Buffer.compare(start, end) >= 0)

@@ -13,6 +13,7 @@ import { expiredStates } from '../../../storage/versions/lifetime.ts'
 import { contextOf, hasDot, type Versions } from '../../../storage/versions/version.ts'
 import { isOfIncarnation } from '../../../storage/versions/version-vector.ts'
 import { RequestDeadline } from '../../process/request-record.ts'
+import { majorityWaitMs } from '../available-quorum.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { resolveQuorum } from '../quorum.ts'
 import { mayHaveHints } from '../read/hint-holders.ts'
@@ -98,11 +99,12 @@ function witnessesOf(
 
 function patienceMsOf(
   context: CoordinatorContext,
-  { key, terms }: KeyWrite,
+  { key, terms, request }: KeyWrite,
   held: Versions,
   leftMs: number
 ): number {
   const quorum = resolveQuorum(context, 'w', terms.w, context.partitionOf(key), terms.localRegion)
   const isHasty = held.length <= uncrowdedMax && isMetBy(quorum, (id) => id === context.selfId)
-  return Math.min(leftMs * waitShare, isHasty ? hastyWaitMs : leftMs)
+  const usualMs = terms.w === 'available' ? majorityWaitMs(request.deadline) : leftMs
+  return Math.min(leftMs * waitShare, isHasty ? hastyWaitMs : usualMs)
 }

@@ -192,6 +192,7 @@ export function encodeCoordinated(result: WriteResult): Body<'coordinated'> {
     asked,
     object,
     hinted,
+    isMinority: result.isMinority,
     headsOnly,
     expiresAtMs
   }
@@ -210,6 +211,7 @@ export function decodeCoordinated(
     asked,
     answered,
     hinted,
+    isMinority: reply.isMinority,
     context,
     headsOnly,
     contextTimeMs,

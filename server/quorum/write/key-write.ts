@@ -38,6 +38,8 @@ type WriterContext = Pick<AppliedWrite, 'context' | 'headsOnly' | 'contextTimeMs
 
 /** What a coordinator reports of a write that has its quorum. `DataService` encodes it for the client. */
 export interface WriteResult extends ReplicaCounts, WriterContext {
+  /** The write has settled for less than its quorum. */
+  readonly isMinority: boolean
   readonly contentHash: Uint8Array
   readonly expiresAtMs: number
   readonly coordinator: string

@@ -17,6 +17,7 @@ import { Cancellation, type SentOutcome } from '../../peers/requests.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { RequestDeadline } from '../../process/request-record.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
+import { majorityWaitMs } from '../available-quorum.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { failureReasonOf } from '../peer-outcome.ts'
 import { quorumOf, shortfall } from '../quorum.ts'
@@ -77,13 +78,15 @@ export class WriteReplication {
   #attempt: Attempt
   /** Null unless the client waits, and the quorum has yet to be decided. */
   #alarm: Deadline | null
+  /** A write with the quorum `available` has stopped waiting for a majority. */
+  #hasSettled = false
   /** The number of waits, in all attempts, after which the write may still become a hint. */
   #openWaits = 0
 
   /** Call this and `start` without an `await` after the write was staged. The replication releases `memory` when it ends. */
   constructor(
     context: CoordinatorContext,
-    { key, change, terms, request }: KeyWrite,
+    { key, change, terms, request, wantedMs, confirmation }: KeyWrite,
     route: WriteRoute,
     staged: StagedWrite,
     memory: Hold,
@@ -106,8 +109,15 @@ export class WriteReplication {
     void traceDisk(request.trace, staged.durable)
     // While the write may still become a hint, this node's watermark reports stay below its dot.
     context.remoteHints.beginWrite(staged.result.version.dot)
-    // Peer requests time out by themselves, but the local disk does not.
-    this.#alarm = context.deadlines.deadline(() => this.#expire(), request.deadline.leftMs)
+    // A patch without a confirmation has already waited for its peers in vain.
+    const waitedMs = confirmation === null ? this.#startedMs - wantedMs : 0
+    this.#alarm =
+      terms.w === 'available'
+        ? context.deadlines.deadline(
+            () => this.#settle(),
+            Math.max(0, majorityWaitMs(request.deadline) - waitedMs)
+          )
+        : this.#planExpiry()
     this.#attempt = this.#newAttempt(route, route.role === 'replica' ? 'row' : 'elsewhere')
   }
 
@@ -118,6 +128,7 @@ export class WriteReplication {
       selfId,
       replicas,
       quorum,
+      mayLower: this.#terms.w === 'available',
       ownCopy,
       handoff,
       pending: ring.filling === null ? [] : this.#fillingOn(ring),
@@ -164,6 +175,7 @@ export class WriteReplication {
     const role = replicas.includes(context.selfId) ? 'replica' : 'fallback'
     const route = { ring, replicas, quorum, role, handoff: null } as const
     this.#attempt = this.#newAttempt(route, role === 'replica' ? 'earlier ring' : 'elsewhere')
+    if (this.#hasSettled) this.#attempt.machine.settle()
     this.start()
   }
 
@@ -287,6 +299,18 @@ export class WriteReplication {
     noteWait(this.#trace, nodes, this.#context.clock.monotonic() - sinceMs)
   }
 
+  /** Peer requests time out by themselves, but the local disk does not. */
+  #planExpiry(): Deadline {
+    return this.#context.deadlines.deadline(() => this.#expire(), this.#deadline.leftMs)
+  }
+
+  #settle(): void {
+    this.#hasSettled = true
+    this.#alarm = this.#planExpiry()
+    this.#attempt.machine.settle()
+    this.#perform(this.#attempt, noActions)
+  }
+
   #expire(): void {
     this.#attempt.machine.expire()
     this.#answer(this.#attempt)
@@ -324,6 +348,7 @@ export class WriteReplication {
       asked: route.replicas.length,
       answered: machine.acknowledged,
       hinted: machine.hinted,
+      isMinority: machine.isMinority,
       context,
       headsOnly,
       contextTimeMs,
@@ -335,7 +360,8 @@ export class WriteReplication {
   }
 
   #missedQuorum({ machine, route, failures, fallbackRefusal }: Attempt): AnnealError {
-    const { replicas, quorum } = route
+    const { replicas } = route
+    const { quorum } = machine
     if (machine.decision === 'dropped') return bucketDropped(bucketNameOf(this.#key.bucket))
     const numbers = shortfall(quorum, machine.counts)
     if (machine.decision === 'timeout') {

@@ -201,6 +201,7 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       asked: uint32,
       object: bytes,
       hinted: uint32,
+      isMinority: bool,
       headsOnly: bool,
       expiresAtMs: uint64
     },

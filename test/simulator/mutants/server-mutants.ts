@@ -8,6 +8,7 @@ import {
   forwardedWrites,
   laggingReplicas,
   manyHints,
+  manySplits,
   patchedDocuments,
   returningReplicas,
   returningWatchers,
@@ -21,6 +22,39 @@ const quorumRead = 'server/quorum/read/quorum-read.ts'
 
 /** Mutants of coordinators, causal contexts and peer links. */
 export const serverMutants: readonly Mutant[] = [
+  {
+    name: 'minority-read-has-no-mark',
+    rule: 'A read that has settled for less than a majority says so.',
+    caughtBy: ['quorum', 'read'],
+    situation: manySplits,
+    edits: [
+      {
+        file: quorumRead,
+        find: 'const isMinority = quorum !== this.#setup.quorum',
+        replace: 'const isMinority = false'
+      }
+    ]
+  },
+  {
+    name: 'minority-write-has-no-mark',
+    rule: 'A write that has settled for less than a majority says so.',
+    caughtBy: ['quorum'],
+    situation: manySplits,
+    edits: [
+      {
+        file: 'server/quorum/write/write-replication.ts',
+        find: 'isMinority: machine.isMinority',
+        replace: 'isMinority: false'
+      }
+    ]
+  },
+  {
+    name: 'minority-listing-has-no-mark',
+    rule: 'A listing that has settled for less than a majority says so.',
+    caughtBy: ['listing'],
+    situation: manySplits,
+    edits: [{ file: 'server/quorum/list/listings.ts', find: 'request.onMinority?.()', replace: '' }]
+  },
   {
     name: 'patch-is-repeated',
     rule: 'A forwarded patch goes to a second coordinator only after a refusal.',

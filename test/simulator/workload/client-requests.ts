@@ -8,6 +8,7 @@ import type { KeyHistory, WriteId, WriteRecord } from '../checks/key-history.ts'
 import { type Asked, type CheckOptions, ReadCheck } from '../checks/read-check.ts'
 import { type Started, WriteCheck } from '../checks/write-check.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
+import { MinorityMark, perhapsAvailable } from './asked-quorum.ts'
 import { Conditions } from './conditions.ts'
 import type { Departures, SendWrite } from './departures.ts'
 import { KnownContexts } from './known-contexts.ts'
@@ -47,6 +48,7 @@ export class ClientRequests {
   readonly #random: SeededRandom
   readonly #expiry: SeededRandom
   readonly #optionRandom: SeededRandom
+  readonly #availableRandom: SeededRandom
   readonly #conditions: Conditions
   readonly #contexts: KnownContexts
   readonly #reads: ReadCheck
@@ -59,6 +61,7 @@ export class ClientRequests {
     this.#random = random
     this.#expiry = options.cluster.random.fork('expiry')
     this.#optionRandom = options.cluster.random.fork('wishes')
+    this.#availableRandom = options.cluster.random.fork('available')
     this.#conditions = new Conditions(this.#optionRandom)
     this.#contexts = new KnownContexts(random)
     this.#reads = new ReadCheck(options, this.#conditions)
@@ -77,20 +80,23 @@ export class ClientRequests {
     const asked = this.#reads.ask(node, history, r)
     const before = this.#contexts.pick(history, contextProbability)
     const timeoutMs = this.#timeoutMs()
-    const request = { r, context: before?.token, sloppy: this.#sloppy(), timeoutMs }
+    const mark = new MinorityMark()
+    const { onMinority } = mark
+    const request = { r, context: before?.token, sloppy: this.#sloppy(), timeoutMs, onMinority }
     try {
       const answer = node.data.get(bucket, history.name, request)
       const withinMs = timeoutMs === undefined ? waitLimitMs : timeoutMs + lateMsMax
       const view = await this.answerOf(node, history, answer, withinMs)
+      const promised = { ...asked, r: mark.promised(r) }
       this.#reads.checkQuorum(
         node,
         history,
         `a read with r=${r}`,
-        r,
+        promised.r,
         view.answered,
         asked.layouts()
       )
-      const shown = this.#reads.judge(node, history, view, asked, `read r=${r}`, before?.seen)
+      const shown = this.#reads.judge(node, history, view, promised, `read r=${r}`, before?.seen)
       this.#contexts.remember(history, view.context, history.closure(shown))
       return { ids: shown, context: view.context ?? undefined }
     } catch (thrown) {
@@ -134,12 +140,13 @@ export class ClientRequests {
         this.phase !== 'stopped' && this.#optionRandom.chance(this.#options.parameters.returning)
       const rest = { contentType: 'text/plain', meta: [], context, w, sloppy, ttlSeconds }
       const onBlindWrite = () => this.#madeBlind(node, history, record, context)
-      const put = { ...rest, value, returnObject, onBlindWrite }
+      const mark = new MinorityMark()
+      const put = { ...rest, value, returnObject, onBlindWrite, onMinority: mark.onMinority }
       const asked = this.#reads.ask(node, history, 'one')
       const reply = await this.#send(node, history, (hasLeft) =>
         node.data.put(bucket, history.name, { ...put, hasLeft })
       )
-      this.#acknowledged(history, record, reply, w, started)
+      this.#acknowledged(history, record, reply, mark.promised(w), started)
       if (reply.view !== null) this.#judgeReturned(node, history, record, reply.view, asked)
       return true
     } catch (thrown) {
@@ -164,11 +171,13 @@ export class ClientRequests {
     const w = this.#quorum(node)
     const started = this.writes.start(node)
     try {
-      const request = { context: known?.token, w, sloppy: this.#sloppy() }
+      const mark = new MinorityMark()
+      const { onMinority } = mark
+      const request = { context: known?.token, w, sloppy: this.#sloppy(), onMinority }
       const reply = await this.#send(node, history, (hasLeft) =>
         node.data.delete(bucket, history.name, { ...request, hasLeft })
       )
-      this.#acknowledged(history, record, reply, w, started)
+      this.#acknowledged(history, record, reply, mark.promised(w), started)
     } catch (thrown) {
       history.fail(
         record,
@@ -209,16 +218,18 @@ export class ClientRequests {
     const [r, w] = [this.#quorum(node), this.#quorum(node)]
     const asked = this.#reads.ask(node, history, r)
     let record: WriteRecord | undefined
+    const mark = new MinorityMark()
     const onConditionRead = (view: KeyView) => {
+      const promised = { ...asked, r: mark.promised(r) }
       this.#reads.checkQuorum(
         node,
         history,
         `${what} with r=${r}`,
-        r,
+        promised.r,
         view.answered,
         asked.layouts()
       )
-      const shown = this.#reads.judge(node, history, view, asked, `${what} looks, r=${r},`)
+      const shown = this.#reads.judge(node, history, view, promised, `${what} looks, r=${r},`)
       if (!condition.holds(view)) return
       const seen = known?.seen ?? history.closure(shown)
       record = this.writes.begin(node, history, kind, seen, false, undefined, id)
@@ -229,6 +240,7 @@ export class ClientRequests {
       context: known?.token,
       sloppy: this.#sloppy(),
       onConditionRead,
+      onMinority: mark.onMinority,
       conditions: condition.sent
     }
     const started = this.writes.start(node)
@@ -239,7 +251,8 @@ export class ClientRequests {
           ? node.data.put(bucket, history.name, put)
           : node.data.delete(bucket, history.name, request)
       const reply = await this.answerOf(node, history, writing)
-      if (record !== undefined) this.#acknowledged(history, record, reply, w, started)
+      if (record !== undefined)
+        this.#acknowledged(history, record, reply, mark.promised(w), started)
       else
         this.#options.violation(
           'condition',
@@ -367,9 +380,10 @@ export class ClientRequests {
    * Draws a quorum. The checks take `all` for the configured number of replicas. Where a forced plan leaves fewer hosts than
    * that, a client asks for all of them by their number, and `too-few-hosts.long.test.ts` covers the name.
    */
-  #quorum({ cluster: { ring } }: Node): QuorumSpec {
+  #quorum(node: Node): QuorumSpec {
+    const { ring } = node.cluster
     const quorum = this.#random.pick(this.#places.quorums)
-    if (quorum !== 'all') return quorum
+    if (quorum !== 'all') return perhapsAvailable(quorum, node, this.#availableRandom)
     const tooFew = [...ring.inForce, targetOf(ring)].flatMap(({ members, replication }) => {
       const hosts = new Set(members.map(({ host }) => host)).size
       return hosts > 0 && hosts < (replication.get(unnamedRegion) ?? 0) ? [hosts] : []

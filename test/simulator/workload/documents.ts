@@ -5,6 +5,7 @@ import { parseOperations } from '../../../storage/documents/patch.ts'
 import { DocumentHistory, type PatchIntent } from '../checks/document-history.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
+import { perhapsAvailable } from './asked-quorum.ts'
 import type { Departures } from './departures.ts'
 
 export interface DocumentsOptions {
@@ -30,6 +31,7 @@ const setBackMsMax = 360_000
 export class Documents {
   readonly #options: DocumentsOptions
   readonly #random: SeededRandom
+  readonly #availableRandom: SeededRandom
   readonly #edited = new DocumentHistory('edited')
   readonly #deleted = new DocumentHistory('deleted')
   readonly #histories = [this.#edited, this.#deleted]
@@ -38,6 +40,7 @@ export class Documents {
   constructor(options: DocumentsOptions) {
     this.#options = options
     this.#random = options.cluster.random.fork('documents')
+    this.#availableRandom = this.#random.fork('available')
   }
 
   /** Creates the bucket, and resolves once all nodes know it. */
@@ -149,7 +152,8 @@ export class Documents {
       { op: 'add', path: '/kept', value: id },
       ...(after ? [{ op: 'remove', path: '/kept', value: after.id }] : [])
     ])
-    const w = this.#random.pick([1, 'quorum', 'quorum'] as const)
+    const drawn = this.#random.pick([1, 'quorum', 'quorum'] as const)
+    const w = perhapsAvailable(drawn, node, this.#availableRandom)
     try {
       const request = { operations, w, context: after?.context, ttlSeconds: intent.ttlSeconds }
       const { view, answered, context } = await this.#options.departures.send(

@@ -8,6 +8,7 @@ import type { KeyHistory, WriteId } from '../checks/key-history.ts'
 import type { LayoutHistory, RequestLayouts } from '../checks/layout-history.ts'
 import type { ReadQuorum } from '../checks/quorum-overlap.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
+import { MinorityMark, perhapsAvailable } from './asked-quorum.ts'
 import type { ReplicaPlacement } from './replica-placement.ts'
 import { bucket, idOf } from './written-values.ts'
 
@@ -46,6 +47,8 @@ interface Request {
 interface Page extends ListedPage {
   /** The writes that the page has shown with its keys. */
   readonly shown: ReadonlyMap<string, WriteId[]>
+  /** The quorum whose promises the page must keep. */
+  readonly r: QuorumSpec
   readonly reachesAll: boolean
   readonly layouts: RequestLayouts
 }
@@ -56,9 +59,11 @@ const triesMax = 5
 /** Lists the bucket page by page through random nodes and checks the keys against their histories. */
 export class Lister {
   readonly #options: ListerOptions
+  readonly #availableRandom: SeededRandom
 
   constructor(options: ListerOptions) {
     this.#options = options
+    this.#availableRandom = options.random.fork('available')
   }
 
   /** Runs one listing and checks the pages that it received. */
@@ -115,11 +120,12 @@ export class Lister {
 
   /** Returns the nodes that answered for every page. */
   #quorumOf(
-    { r, sloppy }: Request,
+    { r: asked, sloppy }: Request,
     pages: readonly Page[],
     { places, era }: RequestLayouts
   ): ReadQuorum {
     const { hasFallbacks, hasDied, copiesMax } = this.#options
+    const r = pages.some((page) => page.r === 'one') ? 'one' : asked
     const reachesAll = pages.every((page) => page.reachesAll)
     const isSettled = pages.every(({ layouts }) => layouts.isSettled && layouts.era === era)
     const isByFallbacks = sloppy && !reachesAll && (hasFallbacks(places) || !isSettled)
@@ -142,9 +148,13 @@ export class Lister {
     const timeoutMs = random.pick([300, 2000, 5000])
     const hasReachedAll = watchOthers(node)
     const layouts = this.#options.layouts.watch(node)
+    const r = perhapsAvailable(request.r, node, this.#availableRandom)
+    const mark = new MinorityMark()
     try {
       const asked = listPage(node, bucket, {
         ...request,
+        r,
+        onMinority: mark.onMinority,
         after,
         limit,
         timeoutMs,
@@ -160,7 +170,14 @@ export class Lister {
           live.map(({ value }) => idOf(value ?? new Uint8Array()))
         )
       }
-      const page = { keys, last, shown, reachesAll: hasReachedAll(), layouts: layouts() }
+      const page = {
+        keys,
+        last,
+        shown,
+        r: mark.promised(r),
+        reachesAll: hasReachedAll(),
+        layouts: layouts()
+      }
       if (last === null) return page
       if (after !== null && !precedes(request, String(after), String(last)))
         violation('listing', `the cursor of ${node.id} does not advance`)
