@@ -1,18 +1,23 @@
-import type { KeyDetails, ListOptions } from '../../client/index.ts'
+import type { AnnealClient, KeyDetails, ListOptions } from '../../client/index.ts'
+import { sumOf } from '../../core/lists.ts'
+import { forEachAtOnce } from '../../core/waiting.ts'
 import { amount, showSize } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { joinLines, printable, showIsoTime } from '../common/format.ts'
 import { quorumOption, wholeNumber } from '../common/options.ts'
 import { forStdout, notify, showJson, type Terminal, tabbedLine } from '../common/terminal.ts'
-import { pagesOfKeys } from './retry.ts'
+import { pagesOfKeys, withRetries } from './retry.ts'
 
 interface LsOptions extends ListOptions {
   readonly long?: boolean
+  /** Adds up the keys and their sizes, for `delete --prefix --dry-run`. */
+  readonly dryRun?: boolean
 }
 
 /** The columns of `--long` on a terminal, with their widths. Pages are printed as they arrive, so the widths are fixed. */
 const columns = { size: 9, modified: 20, expires: 20, siblings: 8, etag: 19, type: 24, key: 0 }
 const pageKeysMax = 5000
+const sizesAtOnce = 8
 
 export function registerLs(program: CliCommand): void {
   addCommand(program, 'ls', {
@@ -34,7 +39,7 @@ export function registerLs(program: CliCommand): void {
     .option('--limit <count>', 'at most this many keys', wholeNumber(1, 1e9))
     .option(
       '-l, --long',
-      'also show the size, the times, the siblings, the ETag and the type; a document above 4 KiB has no size'
+      'also show the size, the times, the siblings, the ETag and the type; each document above 4 KiB costs a read'
     )
     .addOption(quorumOption('r'))
     .clusterAction(printKeys)
@@ -44,10 +49,10 @@ export async function printKeys(
   { client, options, terminal }: Invocation<LsOptions>,
   bucket: string
 ): Promise<void> {
-  const { prefix, start, end, reverse, r, long, json, limit = Infinity } = options
+  const { prefix, start, end, reverse, r, long, dryRun, json, limit = Infinity } = options
   // A document is printed only when it is complete.
   const pages: { keys: readonly string[]; details: readonly KeyDetails[] }[] = []
-  let [found, escaped] = [0, 0]
+  let [found, bytes, escaped] = [0, 0, 0]
   // One key beyond the limit shows whether there are more.
   const range = {
     prefix,
@@ -55,13 +60,14 @@ export async function printKeys(
     end,
     reverse,
     r,
-    details: long,
+    details: long || dryRun,
     limit: Math.min(limit + 1, pageKeysMax)
   }
   for await (const page of pagesOfKeys(client, bucket, range)) {
     const keys = page.keys.slice(0, limit - found)
-    const details = page.details?.slice(0, keys.length) ?? []
-    if (json) pages.push({ keys, details })
+    const details = await withSizes(client, bucket, page.details?.slice(0, keys.length) ?? [], r)
+    bytes += sumOf(details, ({ size }) => size ?? 0)
+    if (json) pages.push({ keys, details: long ? details : [] })
     else {
       const names = keys.map((key) => forStdout(terminal, key))
       escaped += names.filter((name, i) => name !== keys[i]).length
@@ -76,7 +82,8 @@ export async function printKeys(
   if (json) {
     const keys = pages.flatMap((page) => page.keys)
     const details = long ? pages.flatMap((page) => page.details.map(documentOf)) : undefined
-    return terminal.out(showJson({ bucket, keys, details, more }))
+    const totals = dryRun ? { count: found, bytes } : {}
+    return terminal.out(showJson({ bucket, keys, details, more, ...totals }))
   }
   if (escaped > 0 && !terminal.isInteractive)
     notify(
@@ -87,6 +94,25 @@ export async function printKeys(
   const which =
     (prefix ? ` that start with ${prefix}` : '') + (start || end ? ' in that range' : '')
   if (found === 0) notify(terminal, `${bucket} has no keys${which}`)
+  // A closed output has ended the listing early, so the sums would be too low.
+  else if (dryRun && !terminal.isOutClosed())
+    notify(terminal, `this would delete ${amount(found, 'key')} with ${showSize(bytes)}`)
+}
+
+/** Reads the size of each large document, which a listing does not load. A document that was deleted meanwhile keeps none. */
+async function withSizes(
+  client: AnnealClient,
+  bucket: string,
+  listed: readonly KeyDetails[],
+  r: LsOptions['r']
+): Promise<KeyDetails[]> {
+  const details = [...listed]
+  const unsized = listed.entries().filter(([, { size }]) => size === null)
+  await forEachAtOnce(unsized, sizesAtOnce, async ([i, one]) => {
+    const head = await withRetries(() => client.head(bucket, one.key, { r }))
+    if (head.kind === 'value') details[i] = { ...one, size: head.size }
+  })
+  return details
 }
 
 function longLine(terminal: Terminal, details: KeyDetails): string {

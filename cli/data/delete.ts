@@ -21,7 +21,10 @@ export function registerDelete(program: CliCommand): void {
     .argument('<bucket>', 'the bucket name')
     .argument('[key]', 'the key, any text')
     .addOption(prefix.conflicts(['ifMatch', 'context', 'blind']))
-    .option('--dry-run', 'with --prefix: list the keys, and delete nothing')
+    .option(
+      '--dry-run',
+      'with --prefix: list the keys with their number and bytes, and delete nothing'
+    )
     .option('-y, --yes', 'with --prefix: do not ask')
   addWriteOptions(command).clusterAction<DeleteFlags>((invocation, bucket, key?: string) => {
     const { prefix, dryRun } = invocation.options
