@@ -65,8 +65,12 @@ export class OwnStatus {
 
   /** Updates the figures that need I/O. */
   async measure(): Promise<void> {
-    const { ports, network } = this.#sources
-    const [usage] = await Promise.all([ports.usage?.read(), network.health.checkIdleDisk()])
+    const { ports, storage, network } = this.#sources
+    const writtenBytes = storage.throttle.writtenBytes + storage.values.totals.addedBytes
+    const [usage] = await Promise.all([
+      ports.usage?.read(writtenBytes),
+      network.health.checkIdleDisk()
+    ])
     this.#usage = usage ?? this.#usage
   }
 
