@@ -98,10 +98,10 @@ async function collectEvents({
   // These parts change at different times, and only a part that has changed is sent.
   const { nodes, history, hotKeys, ...summary } = overview
   return {
-    summary: limitedEvent(summary, () => ({
+    summary: limitedEvent(summary, (grant) => ({
       ...summary,
       replicas: limitedView.replicas(summary.replicas),
-      findings: limitedView.findings(summary.findings)
+      findings: limitedView.findings(summary.findings, grant)
     })),
     nodes: limitedEvent(nodes, () => limitedView.nodes(nodes)),
     history: limitedEvent(history, () => limitedView.history(history)),
@@ -121,7 +121,10 @@ function openEvent(data: object): DashboardEvent {
 }
 
 /** Returns an event of which an access token with bucket patterns sees only the result of `limited`. */
-function limitedEvent(data: object, limited: () => object): DashboardEvent {
+function limitedEvent(data: object, limited: (grant: Grant) => object): DashboardEvent {
   const json = JSON.stringify(data)
-  return { json, visibleTo: (grant) => (hasAllBuckets(grant) ? json : JSON.stringify(limited())) }
+  return {
+    json,
+    visibleTo: (grant) => (hasAllBuckets(grant) ? json : JSON.stringify(limited(grant)))
+  }
 }

@@ -55,6 +55,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   copies: ['copies', () => 'no key depends on a single disk'],
   quorums: ['quorums', () => 'the read and write quorums overlap in every bucket'],
   quotas: ['quotas', () => 'no bucket is nearly full'],
+  keys: ['costly keys', () => 'no key in use is very large or has many siblings'],
   processes: ['processes', () => 'no host runs fewer processes than before'],
   transactions: ['transactions', () => 'no Redis transaction has used several keys'],
   backups: ['backups', () => 'no backup is overdue']

@@ -13,7 +13,7 @@ export function registerDoctor(program: CliCommand): void {
   addCommand(program, 'doctor', {
     summary: 'diagnose problems and suggest fixes',
     details:
-      'The command checks this machine (Node.js, open files, disk, fsync, read-ahead) and the cluster (availability, reachability, members, versions, clocks, disks, limits, certificates, repair, hints, copies, quorums, processes, backups, access).\n\n' +
+      'The command checks this machine (Node.js, open files, disk, fsync, read-ahead) and the cluster (availability, reachability, members, versions, clocks, disks, limits, certificates, repair, hints, copies, quorums, costly keys, processes, backups, access).\n\n' +
       'It prints what it has found, and counts the checks that have passed. The JSON output always has all checks.\n\n' +
       'The exit code is 1 if a check of this machine fails or no node answers, and 3 if the cluster is degraded.',
     examples: ['doctor --data /var/lib/anneal', 'doctor --all']

@@ -80,7 +80,7 @@ async function watch({ client, options, terminal }: Invocation<StatusOptions>): 
   try {
     while (!signal.aborted) {
       const { text, pauseMs } = screen
-      const gist = text.replaceAll(/\d+[dhms]\b|<?\d+ m?s\b|[\d.]+\/s|\s/g, '')
+      const gist = text.replaceAll(/\d+[dhms]\b|<?\d+ m?s\b|[\d.]+( \w+)?\/s|\s/g, '')
       if (isStyled(terminal)) await terminal.out(`\u001b[H\u001b[2J${text}`)
       else if (gist !== shown) await terminal.out(`${new Date().toISOString()}\n${text}\n`)
       if (terminal.isOutClosed()) return

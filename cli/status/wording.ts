@@ -1,4 +1,12 @@
-import { amount, asSentence, names, repairName, roughDuration } from '../../core/wording.ts'
+import {
+  amount,
+  asSentence,
+  names,
+  repairName,
+  roughDuration,
+  showSize
+} from '../../core/wording.ts'
+import { rankByBytes, shownKeysMax } from '../../server/status/collect/hot-keys.ts'
 import { printable, secondsSince, table, timeLeft } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 import { showChangeProgress, showSteps } from '../node/wording.ts'
@@ -73,13 +81,31 @@ export function historyTable(history: ClusterOverview['history'], paint: Paint):
 
 const keyCharactersMax = 80
 
+/** Ranks the hot keys by their requests, and then by their bytes. */
 export function hotKeyTable(hotKeys: ClusterOverview['hotKeys']): string {
+  const rankings = { 'hottest keys': hotKeys, 'hottest keys by bytes': rankByBytes(hotKeys) }
+  return Object.entries(rankings)
+    .filter(([, keys]) => keys.length > 0)
+    .map(([title, keys]) =>
+      table(
+        [title, 'reads', 'writes', 'bytes', 'size', 'siblings'],
+        keys.slice(0, shownKeysMax).map(hotKeyRow)
+      )
+    )
+    .join('\n')
+}
+
+function hotKeyRow(hotKey: ClusterOverview['hotKeys'][number]): string[] {
+  // A node of 0.9.0 sends only the rates of the requests.
+  const { bucket, key, bytesPerSecond = null, bytes = null, siblings = null } = hotKey
   const rate = (perSecond: number) => `${perSecond.toFixed(perSecond < 10 ? 1 : 0)}/s`
-  const rows = hotKeys.map(({ bucket, key, readsPerSecond, writesPerSecond }) => {
-    const name = [...printable(`${bucket}/${key}`)]
-    const shown =
-      name.slice(0, keyCharactersMax).join('') + (name.length > keyCharactersMax ? '…' : '')
-    return [shown, rate(readsPerSecond), rate(writesPerSecond)]
-  })
-  return rows.length === 0 ? '' : table(['hottest keys', 'reads', 'writes'], rows)
+  const name = [...printable(`${bucket}/${key}`)]
+  return [
+    name.slice(0, keyCharactersMax).join('') + (name.length > keyCharactersMax ? '…' : ''),
+    rate(hotKey.readsPerSecond),
+    rate(hotKey.writesPerSecond),
+    bytesPerSecond === null ? '-' : `${showSize(bytesPerSecond)}/s`,
+    bytes === null ? '-' : showSize(bytes),
+    String(siblings ?? '-')
+  ]
 }

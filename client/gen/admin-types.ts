@@ -217,6 +217,7 @@ export interface ClusterStatus {
             | 'copies'
             | 'quorums'
             | 'quotas'
+            | 'keys'
             | 'processes'
             | 'transactions'
             | 'backups'
@@ -225,6 +226,10 @@ export interface ClusterStatus {
            * What the operator should do. It is empty if no action is needed
            */
           readonly advice: string
+          /**
+           * The bucket of the key that a finding of the kind `keys` names
+           */
+          readonly bucket?: string | undefined
         }[]
         /**
          * The repairs that run on any node
@@ -483,7 +488,7 @@ export interface ClusterStatus {
           } | null
         }[]
         /**
-         * The ten most requested keys that the access token may read, the hottest first
+         * The ten most requested keys that the access token may read, the hottest first. They are followed by the rest of the ten with the most bytes per second
          */
         readonly hotKeys: readonly {
           readonly bucket: string
@@ -493,6 +498,18 @@ export interface ClusterStatus {
            */
           readonly readsPerSecond: number
           readonly writesPerSecond: number
+          /**
+           * The bytes that its reads and writes move. Each counts with the whole key, even a patch. Null if the key was not measured, as are `bytes` and `siblings`
+           */
+          readonly bytesPerSecond: number | null
+          /**
+           * The stored size of all its siblings, or of the state of a document
+           */
+          readonly bytes: number | null
+          /**
+           * The number of its values
+           */
+          readonly siblings: number | null
         }[]
         /**
          * The recent repairs, membership changes, backups and alarms, the newest first
@@ -808,6 +825,10 @@ export interface SlowRequestList {
      * The HTTP status, or the one that corresponds to the outcome in Redis
      */
     readonly status: number
+    /**
+     * The size of the request and its response together; null from a node of 0.9.0
+     */
+    readonly bytes: number | null
     /**
      * The time from the end of the upload to the response
      */

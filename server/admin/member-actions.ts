@@ -112,7 +112,10 @@ export class MemberActions implements MemberActionsApi {
   async #collectSlowRequests(): Promise<ClusterSlowRequests> {
     const outcomes = await this.run({ name: 'listSlowRequests' }, null)
     return {
-      records: outcomes.flatMap(({ result }) => (result ?? []) as SlowRecord[]),
+      records: outcomes
+        .flatMap(({ result }) => (result ?? []) as SlowRecord[])
+        // For 0.9.0 peers: their records have no size.
+        .map((record) => ({ ...record, bytes: record.bytes ?? null })),
       missing: outcomes.filter(({ error }) => error !== null).map(({ node }) => node)
     }
   }

@@ -57,7 +57,10 @@ export abstract class QuorumKeys {
           (own) => own ?? this.read(bucket, key, request, atLeast)
         )
       : this.read(bucket, key, request, atLeast)
-    return reading.then((result) => this.viewOf(key, result, request))
+    return reading.then((result) => {
+      this.context.keyCosts.noteGet(key, result.versions)
+      return this.viewOf(key, result, request)
+    })
   }
 
   /** Errors: those of `ReadCoordinator.readStable`. */

@@ -128,6 +128,7 @@ export class Ticket implements Trace, RequestRecord {
   #recordedParts = 0
   /** The finished operations of a batch without parts. */
   #keys: LoadCounts | null = null
+  #bytes = 0
   #hasRun = false
   #isFinished = false
   readonly #buckets: string[] = []
@@ -181,6 +182,11 @@ export class Ticket implements Trace, RequestRecord {
   noteBucket(bucket: string): void {
     if (this.#buckets.length < notedBucketsMax && !this.#buckets.includes(bucket))
       this.#buckets.push(bucket)
+  }
+
+  /** Adds a part of the request or of its response to its size, in case it turns out slow. Call it before `finish`. */
+  noteBytes(bytes: number): void {
+    this.#bytes += bytes
   }
 
   /** Looks the access token up again, because it may have been revoked or have expired. Returns why it is invalid. */
@@ -476,6 +482,7 @@ export class Ticket implements Trace, RequestRecord {
       requestId: this.caller.id,
       operation: this.#operation,
       status,
+      bytes: this.#bytes,
       durationMs,
       waitedFor: this.#waitedFor(nowMs),
       traceparent: this.span?.traceparent ?? this.caller.traceparent,

@@ -10,6 +10,8 @@ interface SlowRequest {
   readonly requestId: string | number | undefined
   readonly operation: GatewayOperation
   readonly status: number
+  /** The size of the request and its response together. */
+  readonly bytes: number
   readonly durationMs: number
   /** What the request waited for the longest; null if that is unknown. */
   readonly waitedFor: string | null
@@ -27,10 +29,21 @@ export function reportSlowRequest(
   statistics: StatisticsApi,
   request: SlowRequest
 ): void {
-  const { requestId, operation, status, durationMs, waitedFor } = request
+  const { requestId, operation, status, bytes, durationMs, waitedFor, tokenName } = request
+  const buckets = request.buckets.filter(({ length }) => length <= bucketCharactersMax)
   const traceId = parseTraceparent(request.traceparent)?.traceId
   log.info(
-    { requestId, operation, status, durationMs, waitedFor: waitedFor ?? undefined, traceId },
+    {
+      requestId,
+      operation,
+      buckets,
+      tokenName,
+      status,
+      bytes,
+      durationMs,
+      waitedFor: waitedFor ?? undefined,
+      traceId
+    },
     'slow request'
   )
   statistics.addSlowRequest({
@@ -39,10 +52,11 @@ export function reportSlowRequest(
     requestId: redact(String(requestId)),
     operation,
     status,
+    bytes,
     durationMs,
     waitedFor,
     traceId: traceId ?? null,
-    buckets: request.buckets.filter(({ length }) => length <= bucketCharactersMax),
-    token: request.tokenName
+    buckets,
+    token: tokenName
   })
 }

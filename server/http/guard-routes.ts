@@ -111,6 +111,8 @@ export function guardRoutes(app: App, http: HttpContext, health: HealthApi): voi
     }
     const headers = call.commonHeaders()
     for (const name in headers) if (!reply.hasHeader(name)) reply.header(name, headers[name])
+    if (typeof payload === 'string' || Buffer.isBuffer(payload))
+      call.ticket.noteBytes(Buffer.byteLength(payload))
     call.finish(reply.statusCode)
     done(null, payload)
   })

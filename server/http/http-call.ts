@@ -113,6 +113,7 @@ export class HttpCall implements Caller, WatchClient {
   start(bodyBytes: number, parts: number | null = null): Promise<void> {
     this.#connection.slot.waitForNode()
     this.ticket.addCost(costOfBytes(bodyBytes))
+    this.ticket.noteBytes(bodyBytes)
     return this.ticket.start(bodyBytes, parts)
   }
 

@@ -152,6 +152,7 @@ function coordinatorContextOf(parts: NodeParts): PaxosContext {
     marks: parts.marks,
     store: storage.store,
     counts: storage.counts,
+    keyCosts: storage.keyCosts,
     fullDisk,
     selfId: network.selfId,
     cluster,

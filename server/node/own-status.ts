@@ -28,7 +28,7 @@ interface StatusSources {
   readonly ports: Pick<NodePorts, 'config' | 'release' | 'tls' | 'usage' | 'isSalvaged'>
   readonly storage: Pick<
     NodeStorage,
-    'keyLog' | 'trees' | 'counts' | 'disk' | 'space' | 'throttle' | 'values' | 'store'
+    'keyLog' | 'trees' | 'counts' | 'disk' | 'space' | 'throttle' | 'values' | 'store' | 'keyCosts'
   >
   readonly network: Pick<
     NodeNetwork,
@@ -172,6 +172,7 @@ export class OwnStatus {
       cpu,
       requestsPerSecond,
       hotKeys,
+      ...storage.keyCosts.report(network.cluster.generations),
       ...(transactionsAcrossKeys ? { transactionsAcrossKeys } : {}),
       speed: {
         syncMs,

@@ -175,6 +175,8 @@ async function apply(round: Round, latest: Basis): Promise<AppliedCommands> {
   const applied = await applyCommands(round, latest.version, latest.nowMs)
   const { value, intent } = applied.state
   const bytes = (value?.bytes.length ?? 0) + (intent?.bytes.length ?? 0)
+  for (const { hasWritten } of applied.results)
+    if (!hasWritten) round.context.keyCosts.noteRead(round.key, bytes, Number(value !== null))
   if (hasRoom(round, bytes) || memory.tryReserve(bytes - memory.amount)) return applied
   // The new value must not wait in memory, so it is computed again.
   return makeRoom(round, bytes).then(() => apply(round, latest))

@@ -12,6 +12,7 @@ import type { BucketCounts } from '../../storage/counts/bucket-counts.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
+import type { Versions } from '../../storage/versions/version.ts'
 import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Eras } from '../cluster/eras.ts'
@@ -60,6 +61,11 @@ export interface CoordinatorContext {
   readonly metrics: {
     readonly speculations: { inc(): void }
     countReadRepair(outcome: string): void
+  }
+  /** Takes the reads of clients, for the hot keys and the histogram of siblings. */
+  readonly keyCosts: {
+    noteGet(key: ObjectKey, versions: Versions): void
+    noteRead(key: ObjectKey, bytes: number, siblings: number): void
   }
   /** Null while this node's disk has room for values. */
   readonly fullDisk: () => FullDisk | null

@@ -1,6 +1,7 @@
 import { distinct, findById, idsOf, mapById, sum, sumOf } from '../../core/lists.ts'
 import { namesThat } from '../../core/wording.ts'
 import { type Ring, targetOf } from '../../ring/ring.ts'
+import { type Grant, hasBucket } from '../cluster/access/permissions.ts'
 import { describeSlowness } from '../health/slowness.ts'
 import { clusterHistory, runningRepairs, waitsOf } from './assess/activity.ts'
 import { type Availability, assessAvailability } from './assess/availability.ts'
@@ -9,6 +10,7 @@ import { differingSettings } from './assess/differing-settings.ts'
 import { backlogsOf, behindOf, divergenceFindings, entropyOf } from './assess/entropy.ts'
 import { fillFindings } from './assess/fills.ts'
 import { finding } from './assess/finding.ts'
+import { keyFindings, withKeysAsCause } from './assess/key-findings.ts'
 import { Liveness } from './assess/liveness.ts'
 import { nodeFindings } from './assess/node-findings.ts'
 import { assessReplicas } from './assess/replicas.ts'
@@ -52,12 +54,15 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   const assessed = assessReplicas(view, liveness, states)
   const votes = assessVotes(view, liveness)
   const backlogs = backlogsOf(view, liveness, states)
+  const reports = liveness.answered.map(({ figures }) => figures)
+  const hotKeys = mergeHotKeys(reports)
   const findings = [
     ...[...availabilityFindings(view, availability), ...votes.findings].map((outage) =>
       withOwnIsolation(outage, liveness)
     ),
     // A slow member comes before the findings that it may have caused.
-    ...slowFindings(liveness),
+    ...withKeysAsCause(slowFindings(liveness), hotKeys),
+    ...keyFindings(reports, hotKeys),
     ...nodeFindings(view, liveness),
     ...differingSettings(liveness),
     ...securityFindings(liveness, view.nowMs),
@@ -88,7 +93,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
       behind: behindOf(findById(backlogs, member.id), liveness.isUp(member.id))
     })),
     // These keys come from all buckets, so a route must filter them with `visibleHotKeys`.
-    hotKeys: mergeHotKeys(liveness.answered.map(({ figures }) => figures.hotKeys)),
+    hotKeys,
     history: clusterHistory(view, liveness)
   }
   return { overview, map }
@@ -285,7 +290,8 @@ function secondsBetween(fromMs: number, toMs: number): number {
 
 /**
  * Filters each part of the overview for a client that is limited to some buckets. It hides the amounts of data, which
- * cover all buckets, and the backups and the findings about quorums and quotas, which may name any bucket.
+ * cover all buckets, and the backups and the findings about quorums and quotas, which may name any bucket. Of the
+ * findings about keys, it keeps those of the client's buckets.
  */
 export const limitedView = {
   replicas: (replicas: Overview['replicas']): Overview['replicas'] => ({ ...replicas, keys: null }),
@@ -297,8 +303,10 @@ export const limitedView = {
       storage: null,
       diskFreeBytes: null
     })),
-  findings: (findings: Overview['findings']): Overview['findings'] =>
-    findings.filter(({ kind }) => kind !== 'quorums' && kind !== 'quotas'),
+  findings: (findings: Overview['findings'], grant: Grant): Overview['findings'] =>
+    findings
+      .filter(({ kind }) => kind !== 'quorums' && kind !== 'quotas')
+      .filter(({ bucket }) => bucket === undefined || hasBucket(grant, bucket)),
   history: (history: Overview['history']): Overview['history'] =>
     history.filter(({ kind }) => kind !== 'backup')
 }

@@ -47,6 +47,7 @@ export const findingKinds = [
   'copies',
   'quorums',
   'quotas',
+  'keys',
   'processes',
   'transactions',
   'backups'
@@ -114,7 +115,8 @@ const finding = Type.Object({
   }),
   kind: Type.Enum(findingKinds),
   text: anyText,
-  advice: text('What the operator should do. It is empty if no action is needed')
+  advice: text('What the operator should do. It is empty if no action is needed'),
+  bucket: Type.Optional(text('The bucket of the key that a finding of the kind `keys` names'))
 })
 
 const repair = Type.Object({
@@ -300,7 +302,12 @@ const hotKey = Type.Object({
   bucket: anyText,
   key: anyText,
   readsPerSecond: number('An estimate, in which the last 20 seconds count most'),
-  writesPerSecond: anyNumber
+  writesPerSecond: anyNumber,
+  bytesPerSecond: figure(
+    'The bytes that its reads and writes move. Each counts with the whole key, even a patch. Null if the key was not measured, as are `bytes` and `siblings`'
+  ),
+  bytes: figure('The stored size of all its siblings, or of the state of a document'),
+  siblings: figure('The number of its values')
 })
 
 export const overviewSchema = Type.Object(
@@ -322,7 +329,8 @@ export const overviewSchema = Type.Object(
     }),
     nodes: Type.Array(node),
     hotKeys: Type.Array(hotKey, {
-      description: 'The ten most requested keys that the access token may read, the hottest first'
+      description:
+        'The ten most requested keys that the access token may read, the hottest first. They are followed by the rest of the ten with the most bytes per second'
     }),
     history: Type.Array(event, {
       description: 'The recent repairs, membership changes, backups and alarms, the newest first'
@@ -395,6 +403,9 @@ export const slowRequestsSchema = Type.Object({
       buckets: texts('Up to eight buckets of the request that the access token may read'),
       token: nullable(text("The name of the request's token; null if it has none or is hidden")),
       status: count('The HTTP status, or the one that corresponds to the outcome in Redis'),
+      bytes: nullable(
+        count('The size of the request and its response together; null from a node of 0.9.0')
+      ),
       durationMs: count('The time from the end of the upload to the response'),
       waitedFor: nullable(
         text(

@@ -36,6 +36,8 @@ export interface StoreEvents {
   onBatch(report: BatchReport): void
   /** An object's row was staged. A missing or damaged row is null. */
   onReplace(key: ObjectKey, before: Row | null, after: Row | null): void
+  /** An object's row was read by its key. */
+  onRead?(key: ObjectKey, row: Row): void
   /** A row with a damaged value is being replaced. `onReplace` sees it as missing, but it has still taken space. */
   onDiscard?(key: ObjectKey, row: Row): void
   /** Returns the rows that summarize the calls of `onReplace` in the batch that is about to be written. */

@@ -34,9 +34,9 @@ after(() => cluster?.stop())
 test('the command line shows the slow requests of other members, and names a member that is down', async () => {
   const env = { ANNEAL_TOKEN: rootToken, ANNEAL_NODE: cluster.node(1).url }
   const { stdout, exitCode } = await runAnneal(['slow'], { env })
-  assert.match(String(stdout), /n2 +put +cart +shop +204 +\d+ ms +(-|.*n\d)/)
-  assert.match(String(stdout), /n2 +batch +cart +shop +200 +\d+ ms +(-|.*n\d)/)
-  assert.match(String(stdout), /n2 +redisWrite +redis-0 +root +200 +\d+ ms +(-|.*n\d)/)
+  assert.match(String(stdout), /n2 +put +cart +shop +204 +6 bytes +\d+ ms +(-|.*n\d)/)
+  assert.match(String(stdout), /n2 +batch +cart +shop +200 +\d+ bytes +\d+ ms +(-|.*n\d)/)
+  assert.match(String(stdout), /n2 +redisWrite +redis-0 +root +200 +\d+ bytes +\d+ ms +(-|.*n\d)/)
   assert.match(String(stdout), /no answer from n3/)
   assert.equal(exitCode, 3)
 })

@@ -158,6 +158,35 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'anneal_read_siblings_count{job="anneal", instance="a"}'
+        values: '0+600x20'
+      - series: 'anneal_read_siblings_bucket{job="anneal", instance="a", le="8"}'
+        values: '0+570x20'
+      - series: 'anneal_read_siblings_count{job="anneal", instance="b"}'
+        values: '0+600x20'
+      - series: 'anneal_read_siblings_bucket{job="anneal", instance="b", le="8.0"}'
+        values: '0+600x20'
+      # A cluster whose gets find a few siblings, and never many.
+      - series: 'anneal_read_siblings_count{job="calm", instance="c"}'
+        values: '0+600x20'
+      - series: 'anneal_read_siblings_bucket{job="calm", instance="c", le="4"}'
+        values: '0+300x20'
+      - series: 'anneal_read_siblings_bucket{job="calm", instance="c", le="8"}'
+        values: '0+600x20'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: AnnealManySiblings
+      - eval_time: 18m
+        alertname: AnnealManySiblings
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal }
+            exp_annotations:
+              summary: 'clients keep reading keys with more than 8 siblings'
+              description: '0.50 gets per second find such a key. `anneal status` names it.'
+              runbook: docs/how-to/alerts.md#annealmanysiblings
+
+  - interval: 1m
+    input_series:
       - series: 'anneal_repair_differences_total{job="anneal", instance="a", peer="b"}'
         values: '0+600x60'
       - series: 'anneal_repair_rows_sent_total{job="anneal", instance="a", peer="b"}'

@@ -85,7 +85,7 @@ function visibleOverview(overview: Overview, grant: Grant): Overview {
     ...overview,
     hotKeys,
     replicas: limitedView.replicas(overview.replicas),
-    findings: limitedView.findings(overview.findings),
+    findings: limitedView.findings(overview.findings, grant),
     nodes: limitedView.nodes(overview.nodes),
     history: limitedView.history(overview.history)
   }

@@ -209,6 +209,10 @@ export class KeyQueues {
     const bytes = sumOf(lists, reservedBytesOf)
     const isReadOnly = lists.every(isReadOnlyList)
     const ticket = session.ticket(isReadOnly ? 'redisRead' : 'redisWrite')
+    for (const list of lists) {
+      ticket.noteBucket(bucketOf(list.first.work.database))
+      ticket.noteBytes(list.bytes)
+    }
     const memory = session.memory.part()
     const scriptLists = lists.filter(({ sender }) => sender !== null).length
     const keys = sumOf(lists, keyCountOf)
@@ -250,8 +254,7 @@ export class KeyQueues {
   /** Runs one list, and settles its jobs. Resolves with the outcome as an HTTP status, for the metrics. */
   async #runList(list: List, ticket: Ticket): Promise<number> {
     const { limits } = this.#options
-    const { work, slot } = list.first
-    ticket.noteBucket(bucketOf(work.database))
+    const { slot } = list.first
     try {
       if (Math.max(list.bytes, slot.replyBytes + list.replyBytesMax) > limits.replyBytesMax)
         throw replyTooLarge(limits.replyBytesMax)
@@ -261,6 +264,7 @@ export class KeyQueues {
         return 200
       }
       const { result } = outcome
+      ticket.noteBytes(result.length)
       if (list.sender !== null) this.#adaptScriptWindow(result)
       ticket.addCost(costOfBytes(result.length) + (hadSlowScripts(result) ? slowScriptCost : 0))
       const neededBytes = neededReplyBytes(result)

@@ -49,7 +49,7 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
       ],
       ...['quarantine', 'certificates', 'transitions'],
       ...['replicas', 'repair age', 'repair', 'hints'],
-      ...['copies', 'quorums', 'quotas', 'processes', 'transactions', 'backups']
+      ...['copies', 'quorums', 'quotas', 'costly keys', 'processes', 'transactions', 'backups']
     ]
   )
   for (const check of checks.values()) {

@@ -99,7 +99,8 @@ test('quorums that stop overlapping at five replicas are named, also if one is t
   for (const text of dangers)
     assert.ok((await found(cluster, 'quorums')).includes(`warning: ${text}`))
   const { findings } = (await describeFrom(cluster, 'n1')).overview
-  assert.doesNotMatch(JSON.stringify(limitedView.findings(findings)), /bucket/)
+  const grant = { name: 't', role: 'read', buckets: ['other'], expiresAtMs: 0 } as const
+  assert.doesNotMatch(JSON.stringify(limitedView.findings(findings, grant)), /bucket/)
 })
 
 test('a missing or overdue backup is named, and does not stop a change', async () => {

@@ -92,6 +92,8 @@ export function fakeView(
       agreedMs: nowMs,
       entropy: [],
       hotKeys: [],
+      measuredKeys: [],
+      costlyKeys: [],
       ...{
         memoryBytes: gibi,
         openFiles: 90,

@@ -12,7 +12,7 @@ test('finds a hot key among many, adds up nodes, hides other buckets, and forget
   const sketch = new HotKeys({ monotonic: () => nowMs }, { fraction })
   for (let i = 0; i < 300_000; i++, nowMs += 0.2)
     sketch.observe('b', i % 10 === 0 ? 'hot\u001b' : `k${i}`, true)
-  const merged = mergeHotKeys([sketch.top(), sketch.top()])
+  const merged = mergeHotKeys([1, 2].map(() => ({ hotKeys: sketch.top(), measuredKeys: [] })))
   assert.equal(merged.length, 1)
   assert.ok(Math.abs((merged[0]?.readsPerSecond ?? 0) - 1000) < 200)
   assert.match(hotKeyTable(merged), /b\/hot\\u\{1b\}/)

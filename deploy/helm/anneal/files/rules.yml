@@ -241,6 +241,19 @@ groups:
           description: 'It uses {{ $value | humanizePercentage }} of its quota. At 100%, every write but a delete is refused.'
           runbook: docs/how-to/alerts.md#annealbucketnearlyfull
 
+      - alert: AnnealManySiblings
+        # Prometheus 3 stores the bound as 8.0, and earlier releases as 8.
+        expr: >-
+          sum by (cluster, namespace, job) (rate(anneal_read_siblings_count[5m]))
+          - sum by (cluster, namespace, job) (rate(anneal_read_siblings_bucket{le=~"8|8.0"}[5m])) > 0.01
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'clients keep reading keys with more than 8 siblings'
+          description: '{{ $value | printf "%.2f" }} gets per second find such a key. `anneal status` names it.'
+          runbook: docs/how-to/alerts.md#annealmanysiblings
+
       - alert: AnnealDivergenceGrowing
         # Differences are found faster than rows are shipped.
         expr: >-
