@@ -4,10 +4,17 @@ import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, afterEach, before, describe, test } from 'node:test'
-import type { Browser, Page } from 'playwright-core'
+import type { Browser, Page, Route } from 'playwright-core'
 import { ClusterProcess, freePorts } from '../processes/harness/cluster-process.ts'
 import { keyPath, send, sendJson, valuesOf } from '../support/http-request.ts'
-import { activate, noBrowser, openBrowser, openDashboard, untilText } from './browser.ts'
+import {
+  activate,
+  noBrowser,
+  openBrowser,
+  openDashboard,
+  untilKeyNames,
+  untilText
+} from './browser.ts'
 
 const noNginx = spawnSync('nginx', ['-v']).status !== 0 && 'NOT TRIED: nginx is not installed'
 
@@ -341,6 +348,243 @@ describe('the data view of the dashboard', { skip: noBrowser }, () => {
     await choose('k39')
     await assertInView()
     assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 390)
+  })
+
+  const setHidden = (isHidden: boolean) =>
+    page.evaluate(`
+      Object.defineProperty(document, 'hidden', { value: ${isHidden}, configurable: true })
+      document.dispatchEvent(new Event('visibilitychange'))`)
+
+  /** Writes the keys k100, k101 and so on. */
+  async function fill(bucket: string, count: number): Promise<void> {
+    const ops = Array.from({ length: count }, (_, i) => ({
+      op: 'put',
+      bucket,
+      key: `k${100 + i}`,
+      value: btoa('x')
+    }))
+    assert.equal((await sendJson(url, 'POST', '/kv/batch', { ops })).status, 200)
+  }
+
+  async function edit(bucket: string, text: string): Promise<void> {
+    await page.goto(`${url}/#data?bucket=${bucket}&key=k`)
+    await shows('#key-title', new RegExp(`^${bucket}/k$`))
+    await button('Edit').click()
+    await page.fill('#edit-text', text)
+  }
+
+  test('notices a change of the open key while the tab was hidden', async () => {
+    await put('hidden', 'k', 'one')
+    await visit({ bucket: 'hidden', key: 'k' })
+    await shows('.value pre', /one/)
+    await shows('#keys-live', /Live/)
+    const watchEnded = page.waitForEvent('requestfailed', (each) => each.url().includes('/watch/'))
+    await setHidden(true)
+    await watchEnded
+    await put('hidden', 'k', 'two')
+    await setHidden(false)
+    await shows('#key-changed', /has changed since it was read/)
+    await shows('.value pre', /one/)
+  })
+
+  test('notices a change of the open key after a reconnect', async () => {
+    await put('offline', 'k', 'one')
+    await visit({})
+    await page.route('**/watch/**', (route) => route.abort())
+    await page.goto(`${url}/#data?bucket=offline&key=k`)
+    await shows('.value pre', /one/)
+    await page.route('**/kv/**', (route) => route.abort())
+    await shows('#keys-live', /Reconnecting/)
+    await send(url, 'DELETE', keyPath('offline', 'k'))
+    await shows('#key-state', /cannot tell whether the key has changed/)
+    await page.unrouteAll()
+    await shows('#key-changed', /has changed since it was read/)
+    assert.doesNotMatch(String(await page.textContent('#key-state')), /cannot tell/)
+  })
+
+  test('notices a change outside the listed prefix, and no change that was none', async () => {
+    const patch = (value: string) =>
+      sendJson(url, 'PATCH', keyPath('outside', 'k'), { ops: [{ op: 'set', path: '/a', value }] })
+    await sendJson(url, 'PUT', '/buckets/outside', { type: 'crdt' })
+    assert.equal((await patch('x'.repeat(10_000))).status, 200)
+    await visit({ bucket: 'outside', prefix: 'other', key: 'k' })
+    await shows('.value pre', /xxx/)
+    await patch('y'.repeat(10_000))
+    await shows('#key-changed', /has changed since it was read/)
+    await button('Read it again').click()
+    await shows('.value pre', /yyy/)
+    // The second check begins after the page has dealt with the first.
+    for (const _ of [1, 2]) await page.waitForRequest(/\/kv\/outside\?start=k&/)
+    assert.doesNotMatch(String(await page.textContent('#key-state')), /changed/)
+  })
+
+  test('the page of the list and the search field follow the URL', async () => {
+    await fill('pages', 250)
+    await visit({ bucket: 'pages', prefix: 'k' })
+    const field = () => page.inputValue('#inspect-key')
+    await untilKeyNames(page, /^k100.*k199$/)
+    assert.equal(await field(), 'k')
+    await page.click('#next-keys')
+    await untilKeyNames(page, /^k200.*k299$/)
+    await page.goBack()
+    await untilKeyNames(page, /^k100.*k199$/)
+    await page.goForward()
+    await choose('k250')
+    assert.equal(await field(), 'k250')
+
+    await put('pages', 'k250', 'unseen')
+    await shows('#key-changed', /has changed/)
+    await page.click('#next-keys')
+    await untilKeyNames(page, /^k300.*k349$/)
+    assert.deepEqual(await page.locator('.value pre').allTextContents(), ['x'])
+
+    await page.reload()
+    await untilKeyNames(page, /^k300.*k349$/)
+    assert.equal(await field(), 'k250')
+    for (const keys of [/^k200.*k299$/, /^k100.*k199$/]) {
+      await page.click('#previous-keys')
+      await untilKeyNames(page, keys)
+    }
+    assert.equal(await page.isDisabled('#previous-keys'), true)
+    await page.goto(`${url}/#data?bucket=pages&prefix=k34`)
+    await untilKeyNames(page, /^k340.*k349$/)
+    assert.equal(await field(), 'k34')
+    await page.goto(`${url}/#data`)
+    await page.locator('#keys').waitFor({ state: 'hidden' })
+    assert.equal(await field(), '')
+  })
+
+  test('a list is one stop for Tab, and the arrow keys move within it', async () => {
+    await fill('keyboard', 101)
+    await visit({ bucket: 'keyboard' })
+    await page.locator('#keys button').first().press('Enter')
+    await button('Edit').waitFor()
+    const focused = () => page.locator(':focus').innerText()
+    let presses = 0
+    for (; (await focused()) !== 'Edit'; presses++) await page.keyboard.press('Tab')
+    assert.equal(presses, 7)
+    for (; presses > 0; presses--) await page.keyboard.press('Shift+Tab')
+    const moves = { ArrowDown: /^k101/, End: /^k199/, ArrowUp: /^k198/, Home: /^k100/ }
+    for (const [key, name] of Object.entries(moves)) {
+      await page.keyboard.press(key)
+      assert.match(await focused(), name)
+    }
+  })
+
+  test('saves the draft of a key that has expired', async () => {
+    await visit({})
+    for (const type of ['consistent', 'siblings', 'lww']) {
+      const bucket = `expired-${type}`
+      const path = keyPath(bucket, 'k')
+      await sendJson(url, 'PUT', `/buckets/${bucket}`, { type })
+      const headers = { 'content-type': 'text/csv', 'x-meta-by': 'ada' }
+      const written = await send(url, 'PUT', `${path}?ttl=3600`, { body: 'old', headers })
+      await edit(bucket, 'mine')
+      // The hour passes: the node gets a value that expires at once, and the browser a later time.
+      const context = written.headers['causal-context']
+      const replacing = context === undefined ? {} : { 'causal-context': String(context) }
+      await send(url, 'PUT', `${path}?ttl=1`, { body: 'old', headers: replacing })
+      await page.evaluate(`Date.now = () => new Date().getTime() + 3_700_000`)
+      await cluster
+        .node(1)
+        .until('has no value', async () => (await send(url, 'GET', path)).status === 404)
+      await page.click('#edit-save')
+      await shows('.value', /mine.*text\/csv.*expires.*by: ada/s)
+      await shows('#toast', /^Saved\.$/)
+      assert.deepEqual(await stored(bucket, 'k'), ['mine'])
+    }
+  })
+
+  test('does not undo the delete of a consistent key unasked', async () => {
+    await sendJson(url, 'PUT', '/buckets/logout', { type: 'consistent' })
+    await send(url, 'PUT', '/kv/logout/k?ttl=3600', { body: 'old' })
+    await visit({})
+    await edit('logout', 'mine')
+    await send(url, 'DELETE', '/kv/logout/k')
+    await page.click('#edit-save')
+    await shows('#toast', /^Nothing was saved, because the key was deleted or has expired/)
+    await shows('#edit-note', /Saving creates it again, with a time to live of/)
+    assert.equal((await send(url, 'GET', '/kv/logout/k')).status, 404)
+  })
+
+  /** Lets the node apply a request, and drops its response. */
+  async function loseResponse(route: Route): Promise<void> {
+    await route.fetch()
+    await route.abort()
+  }
+
+  test('finds out that a save without a response has succeeded', async () => {
+    await put('lost', 'k', 'old')
+    await visit({})
+    await edit('lost', 'mine')
+    await page.route('**/kv/lost/k?*', loseResponse, { times: 1 })
+    await page.click('#edit-save')
+    await shows('#toast', /^Saved\. The response was lost/)
+    assert.equal(await page.isVisible('#editor'), false)
+    assert.deepEqual(await stored('lost', 'k'), ['mine'])
+  })
+
+  test('keeps the draft if it cannot tell whether a save has succeeded', async () => {
+    await put('unknown', 'k', 'old')
+    await visit({})
+    await edit('unknown', 'mine')
+    await page.route('**/kv/unknown/k?*', loseResponse, { times: 1 })
+    await page.route('**/kv/batch', (route) => route.abort())
+    await page.click('#edit-save')
+    await shows('#edit-outcome', /may or may not have been saved/)
+    assert.equal(await page.textContent('#editor .error'), '')
+    await page.unrouteAll()
+    await shows('.value pre', /mine/)
+    await page.click('#edit-save')
+    await shows('#toast', /^Saved\.$/)
+    assert.deepEqual(await stored('unknown', 'k'), ['mine'])
+  })
+
+  test('calls no other write without a response failed', async () => {
+    for (const value of ['one', 'two']) await put('lost-others', 'k', value)
+    await visit({ bucket: 'lost-others', key: 'k' })
+    await page.route('**/kv/lost-others/k?*', loseResponse, { times: 1 })
+    await confirm('.value:first-child button:text("Keep this one")')
+    await shows('#toast', /^The sibling may or may not have been kept/)
+    assert.deepEqual(await page.locator('.value pre').allTextContents(), ['two'])
+    await page.route('**/kv/batch', loseResponse, { times: 1 })
+    await confirm('#delete-key')
+    await shows('#toast', /^The key is deleted\.$/)
+  })
+
+  test('shows the quorum available, and each answer without a majority', async () => {
+    await put('split', 'k', 'old')
+    await visit({})
+    const rewrite = (
+      pattern: string,
+      change: (json: object & Record<string, object[]>) => object
+    ) =>
+      page.route(pattern, async (route) => {
+        const response = await route.fetch()
+        await route.fulfill({ response, json: change(await response.json()) })
+      })
+    const [quorums, mark] = [{ r: 'available', w: 'available' }, { minority: true }]
+    const each = (items: object[], fields: object) => items.map((item) => ({ ...item, ...fields }))
+    await rewrite('**/buckets/split', (json) => ({ ...json, ...quorums }))
+    await rewrite('**/buckets{,?*}', (json) => ({ ...json, buckets: each(json.buckets, quorums) }))
+    await rewrite('**/kv/split?*', (json) => ({ ...json, ...mark }))
+    await page.route('**/kv/split/k?*', async (route) => {
+      const response = await route.fetch()
+      await route.fulfill({ response, headers: { ...response.headers(), 'x-minority': 'true' } })
+    })
+    await page.click('#buckets-tab')
+    await shows('#bucket-table tr', /^split.*(1 if available){2}/)
+    await edit('split', 'mine')
+    await shows('#key-quorums', /^N = 1, R = 1 if available, W = 1 if available$/)
+    await shows('#keys-note', /without a majority/)
+    await page.click('#edit-save')
+    await shows('#toast', /^Saved\. No majority of the replicas has confirmed/)
+
+    await rewrite('**/kv/batch', (json) => ({ results: each(json.results, mark) }))
+    await confirm('#delete-key')
+    await shows('#toast', /^The key is deleted\. No majority/)
+    await shows('#key-state', /without a majority.*The replicas that answered have no value/)
+    await page.unrouteAll({ behavior: 'ignoreErrors' })
   })
 
   test('works behind the supplied proxy', { skip: noNginx }, async (t) => {

@@ -7,7 +7,9 @@ import { ClusterProcess } from '../processes/harness/cluster-process.ts'
 import { activate, noBrowser, openBrowser, openDashboard, untilText } from './browser.ts'
 
 // Disable automatic repair, so that differences stay until the test repairs them.
-const set = ['hints.enabled=false', 'readRepair.mode=off', 'repair.enabled=false']
+const set = ['readRepair.mode=off', 'repair.enabled=false']
+/** A variable, so that a test can override it with `--set`. */
+const env = { ANNEAL_HINTS__ENABLED: 'false' }
 const bucket = 'shop'
 const differingRoots = 43
 /** A node counts as slow if its process pauses twice for this long. */
@@ -20,7 +22,7 @@ describe('the dashboard during outages', { skip: noBrowser }, () => {
   let client: AnnealClient
 
   before(async () => {
-    cluster = await ClusterProcess.start({ nodes: 4, partitions: 128, set })
+    cluster = await ClusterProcess.start({ nodes: 4, partitions: 128, set, env })
     client = new AnnealClient({ nodes: [cluster.node(1).url], ringAware: false })
     browser = await openBrowser()
     ;({ page } = await openDashboard(browser, cluster.node(1).url))
@@ -117,6 +119,8 @@ describe('the dashboard during outages', { skip: noBrowser }, () => {
     await shows('#data-view', /counts may be partial/)
     for (const card of ['#key-state', '#keys-note']) await page.locator(`${card} .error`).waitFor()
     assert.doesNotMatch(String(await page.textContent('#key')), /holds the key|has no value/)
+    assert.doesNotMatch(String(await page.textContent('#data-view')), /[1-9] of 3 answered/)
+    await shows('#key-state', /needs 2 replicas, but n\d, n\d and n\d are down/)
 
     await cluster.startAll()
     await shows('.value pre', /far away/)
@@ -147,5 +151,18 @@ describe('the dashboard during outages', { skip: noBrowser }, () => {
     await node.start()
     await shows('#ranges tbody', /n1/)
     assert.equal(await page.locator('#ring-view [role=alert]').count(), 0)
+  })
+
+  test('does not count a fallback as a replica that has answered', async () => {
+    const [key = ''] = await findKeys(1, (ids) => !ids.includes('n1'))
+    const node = cluster.node(1)
+    // Only a node that keeps hints is a fallback.
+    await node.end('SIGKILL')
+    node.spawn(['hints.enabled=true'])
+    await cluster.ready()
+    await Promise.all(cluster.others(node).map((other) => other.end('SIGKILL')))
+    await cluster.settled()
+    await open(`data?bucket=${bucket}&key=${key}`)
+    await shows('#key-state', /^The request needs 2 replicas, but n2, n3 and n4 are down\.$/)
   })
 })

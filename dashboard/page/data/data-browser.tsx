@@ -9,7 +9,7 @@ import { type Polling, usePolled } from '../hooks/use-polled.ts'
 import { navigate, type PageRoute } from '../hooks/use-route.ts'
 import { useTabVisible } from '../hooks/use-tab-visible.ts'
 import { ChoiceList, type ChoiceListProps } from './choice-list.tsx'
-import { dataHash, dataLocationOf } from './data-location.ts'
+import { type DataLocation, dataHash, dataLocationOf } from './data-location.ts'
 import { draftOf, isChanged, isSameKey, useDrafts } from './drafts.ts'
 import { FindForm } from './find-form.tsx'
 import { KeyCard } from './key-card.tsx'
@@ -30,40 +30,37 @@ export function DataBrowser({
 }) {
   const [entry, setEntry] = useState({ bucket: '', key: '' })
   const [selection, select] = useState<KeySelection | null>(null)
+  // The location that the view has followed last. Null while another view is open.
+  const [followed, setFollowed] = useState<DataLocation | null>(null)
   // Counts the changes that make the lists of buckets and keys out of date.
   const [changes, setChanges] = useState(0)
   const onListChange = () => setChanges((count) => count + 1)
   const openKey = useOpenKey(useTabVisible() && polling.isEnabled, onListChange)
 
-  function open(bucket: string, key: string): void {
-    navigate(
-      dataHash({ bucket, prefix: selection?.bucket === bucket ? selection.prefix : '', key })
-    )
-  }
-
-  function chooseBucket(bucket: string): void {
-    setEntry({ bucket, key: '' })
-    navigate(dataHash({ bucket }))
-  }
+  const here = dataLocationOf(route.parameters)
+  const open = (bucket: string, key: string) =>
+    navigate(dataHash(here.bucket === bucket ? { ...here, key } : { bucket, key }))
 
   /** The open key is gone with its bucket, so it closes unless the user is editing it. */
   function onBucketReset(): void {
-    const { bucket, prefix, key } = dataLocationOf(route.parameters)
-    if (key !== '' && draftOf({ bucket, key }) === null)
-      location.replace(dataHash({ bucket, prefix }))
-    else void openKey.reread()
+    const isEdited = draftOf(here) !== null
+    location.replace(dataHash({ ...here, start: '', key: isEdited ? here.key : '' }))
+    if (isEdited) void openKey.reread()
     onListChange()
   }
 
   // Only the URL decides what the view shows.
   useLayoutEffect(() => {
+    setFollowed(route.view === 'data' ? here : null)
     if (route.view !== 'data') return
-    const { bucket, prefix, key } = dataLocationOf(route.parameters)
-    setEntry((entered) => ({ ...entered, bucket }))
+    const { bucket, prefix, key } = here
+    setEntry({ bucket, key: key || prefix })
     if (bucket === '') select(null)
     else if (selection?.bucket !== bucket || selection.prefix !== prefix) select({ bucket, prefix })
     if (bucket === '' || key === '') openKey.close()
-    else openKey.open({ bucket, key })
+    // A turn of the page leaves the open key as it was read.
+    else if (followed === null || followed.start === here.start || !isSameKey(followed, here))
+      openKey.open({ bucket, key })
   }, [route])
 
   return (
@@ -79,15 +76,17 @@ export function DataBrowser({
         <BucketChoices
           polling={{ ...polling, reloadOn: changes }}
           current={selection?.bucket}
-          onChoose={chooseBucket}
+          onChoose={(bucket) => navigate(dataHash({ bucket }))}
         />
         <KeysCard
           key={selection}
           selection={selection}
+          start={followed?.start ?? ''}
           isShown={polling.isEnabled}
           reloadOn={changes}
           current={openKey.shown?.name}
           onOpen={open}
+          onTurn={(start) => navigate(dataHash({ ...here, start }))}
           onReset={onBucketReset}
           onChange={openKey.noteChange}
         />
@@ -124,7 +123,7 @@ function BucketChoices({
   }))
   return (
     <Card heading="Buckets">
-      <ChoiceList id="buckets" choices={choices} {...list} />
+      <ChoiceList id="buckets" label="Buckets" choices={choices} {...list} />
       <Note>{error || noteOn(page)}</Note>
     </Card>
   )

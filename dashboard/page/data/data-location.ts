@@ -3,6 +3,8 @@ export interface DataLocation {
   /** Empty if no bucket is chosen. */
   readonly bucket: string
   readonly prefix: string
+  /** The key at which the page of the list starts. Empty on the first page. */
+  readonly start: string
   /** Empty if no key is open. */
   readonly key: string
 }
@@ -11,15 +13,23 @@ export interface DataLocation {
 export function dataHash({
   bucket,
   prefix = '',
+  start = '',
   key = ''
 }: Partial<DataLocation> & { bucket: string }): string {
   const named = key.isWellFormed() ? { key } : { keyJson: JSON.stringify(key) }
-  return `#data?${new URLSearchParams({ bucket, ...(prefix && { prefix }), ...(key && named) })}`
+  const list = { bucket, ...(prefix && { prefix }), ...(start && { start }) }
+  return `#data?${new URLSearchParams({ ...list, ...(key && named) })}`
 }
 
 export function dataLocationOf(parameters: URLSearchParams): DataLocation {
-  const { bucket = '', prefix = '', key, keyJson = '""' } = Object.fromEntries(parameters)
-  return { bucket, prefix, key: key ?? parseString(keyJson) }
+  const {
+    bucket = '',
+    prefix = '',
+    start = '',
+    key,
+    keyJson = '""'
+  } = Object.fromEntries(parameters)
+  return { bucket, prefix, start, key: key ?? parseString(keyJson) }
 }
 
 /** Returns an empty string unless the text is a string of JSON. */

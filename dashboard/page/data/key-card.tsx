@@ -1,7 +1,8 @@
 import type { JSX } from 'preact'
 import { useLayoutEffect, useRef } from 'preact/hooks'
-import { AnnealClientError } from '../../../client/client-error.ts'
+import { editOf } from '../../../client/edit.ts'
 import type { Sibling } from '../../../client/types.ts'
+import { roughDuration } from '../../../core/wording.ts'
 import type { ClusterSnapshot } from '../../api-types.ts'
 import { bucketQuorum } from '../bucket-quorum.ts'
 import { ConfirmButton } from '../components/confirm-button.tsx'
@@ -16,23 +17,17 @@ import {
   isChanged,
   isOvertaken,
   isSameKey,
-  newValueOf,
   startDraft,
   useDrafts
 } from './drafts.ts'
+import { failureText } from './failure-text.ts'
 import { KeyReplicas, repairOutcomeOf } from './key-replicas.tsx'
-import {
-  deleteSeenValues,
-  keepSibling,
-  replaceSeenValues,
-  requestKeyRepair
-} from './key-requests.ts'
+import { deleteSeenValues, type KeyContent, keepSibling, requestKeyRepair } from './key-requests.ts'
+import { saveDraft } from './save-draft.ts'
 import type { KeyController, ShownKey } from './use-open-key.ts'
 import { ValueEditor } from './value-editor.tsx'
 import { ValueView } from './value-view.tsx'
-
-/** What a message says if the read after a write has failed. */
-const unreadClause = 'the key could not be read again to check the result'
+import { outcomeOf, unreadClause, withMinorityWarning } from './write-outcome.ts'
 
 /** Shows one key with its replicas. The user can edit, delete or repair it, or choose among its siblings. */
 export function KeyCard({
@@ -108,12 +103,13 @@ function KeyActions({ openKey: { shown, reread } }: { openKey: KeyController }) 
       text: `This deletes what is shown of ${printableAddress(name)} on all replicas. It cannot be undone.`,
       action: 'Delete',
       async run() {
-        await deleteSeenValues(name, content)
+        const outcome = await outcomeOf(deleteSeenValues(name, content)).catch(throwWorded)
         const after = await reread()
-        if (after === null) return `The delete was sent, but ${unreadClause}.`
-        return after.values.length > 0
-          ? 'The key was written meanwhile, and keeps that value.'
-          : 'The key is deleted.'
+        if (outcome.kind === 'acknowledged')
+          return withMinorityWarning(deletedText(after), outcome, after)
+        return outcome.kind === 'lost' && after?.values.length === 0
+          ? withMinorityWarning(deletedText(after), after)
+          : `The key may or may not have been deleted. ${outcome.reason}`
       }
     })
   }
@@ -130,11 +126,36 @@ function KeyActions({ openKey: { shown, reread } }: { openKey: KeyController }) 
   )
 }
 
-/** Says that what is shown is out of date. */
-function ChangeNotice({ openKey: { shown, reread } }: { openKey: KeyController }) {
-  const { content, watchedEtag } = shown ?? {}
-  if (content === undefined || watchedEtag === undefined || watchedEtag === content.etag)
-    return null
+function deletedText(after: KeyContent | null): string {
+  if (after === null) return `The delete was sent, but ${unreadClause}.`
+  return after.values.length > 0
+    ? 'The key was written meanwhile, and keeps that value.'
+    : 'The key is deleted.'
+}
+
+function keptText(after: KeyContent | null): string {
+  if (after === null) return `The sibling is kept, but ${unreadClause}.`
+  const others = after.values.length - 1
+  if (others <= 0) return 'The siblings are resolved.'
+  const remaining = others === 1 ? 'A sibling remains' : `${others} siblings remain`
+  return `${remaining} beside the one that you kept, because the key was written meanwhile.`
+}
+
+/** A dialog shows the message of an error as it is. */
+function throwWorded(cause: unknown): never {
+  throw new Error(failureText(cause), { cause })
+}
+
+/** Says that what is shown is out of date, or may be. */
+function ChangeNotice({ openKey: { freshness, reread } }: { openKey: KeyController }) {
+  if (freshness === 'current') return null
+  if (freshness === 'unknown') {
+    return (
+      <p>
+        <Mark tone="warn" text="The page cannot tell whether the key has changed." />
+      </p>
+    )
+  }
   return (
     <p id="key-changed">
       <Mark tone="warn" text="The key has changed since it was read." />{' '}
@@ -148,14 +169,25 @@ function ChangeNotice({ openKey: { shown, reread } }: { openKey: KeyController }
 function KeyState({ shown }: { shown: ShownKey }) {
   if (shown.contentError !== undefined) return <p class="error">{shown.contentError}</p>
   if (shown.content === undefined) return <Note>Reading…</Note>
-  const count = shown.content.values.length
+  const { values, isMinority } = shown.content
+  const count = values.length
   const whyReadOnly =
     shown.bucket === null
       ? 'The type of the bucket could not be read, so the key cannot be edited yet.'
       : 'This bucket holds documents, which merge automatically. Change them with `anneal patch`.'
   return (
     <>
-      {count === 0 && <Note>The key has no value.</Note>}
+      {isMinority && (
+        <p>
+          <Mark tone="warn" text="The key was read without a majority of its replicas." /> The
+          others may have newer values.
+        </p>
+      )}
+      {count === 0 && (
+        <Note>
+          {isMinority ? 'The replicas that answered have no value.' : 'The key has no value.'}
+        </Note>
+      )}
       {count > 1 && (
         <p>
           <Mark tone="warn" text={`${count} siblings.`} /> These writes were concurrent; the latest
@@ -201,13 +233,11 @@ function KeyValues({ openKey: { shown, reread } }: { openKey: KeyController }) {
     text: 'It replaces all the siblings that are shown. The others are lost.',
     action: 'Keep it',
     async run() {
-      await keepSibling(name, content, sibling)
+      const outcome = await outcomeOf(keepSibling(name, content, sibling)).catch(throwWorded)
       const after = await reread()
-      if (after === null) return `The sibling is kept, but ${unreadClause}.`
-      const others = after.values.length - 1
-      if (others <= 0) return 'The siblings are resolved.'
-      const remaining = others === 1 ? 'A sibling remains' : `${others} siblings remain`
-      return `${remaining} beside the one that you kept, because the key was written meanwhile.`
+      return outcome.kind === 'acknowledged'
+        ? withMinorityWarning(keptText(after), outcome, after)
+        : `The sibling may or may not have been kept. ${outcome.reason}`
     }
   })
 
@@ -250,22 +280,9 @@ function KeyEditor({ shown, reread, onClosed }: KeyEditorProps) {
   const save = async () => {
     if (content === undefined)
       throw new Error('Nothing was saved, because the key has not been read yet.')
-    try {
-      await replaceSeenValues(name, content, await newValueOf(draft, content))
-    } catch (thrown) {
-      // The next attempt needs the new revision of a consistent key, and the user needs to see its value.
-      if (thrown instanceof AnnealClientError && thrown.status === 412) {
-        await reread()
-        return toast('Nothing was saved, because the key was written meanwhile.')
-      }
-      throw thrown
-    }
-    close()
-    const after = await reread()
-    if (after === null) toast(`Saved, but ${unreadClause}.`)
-    else if (after.values.length > 1)
-      toast('Saved, but the key was written meanwhile and has siblings.')
-    else toast('Saved.')
+    const { kind, message } = await saveDraft(draft, content, { reread, onSaved: close })
+    toast(message)
+    return kind === 'unknown' ? message : ''
   }
 
   return (
@@ -281,6 +298,11 @@ function KeyEditor({ shown, reread, onClosed }: KeyEditorProps) {
 
 function noteOnSaving({ content, bucket }: ShownKey, draft: Draft): string {
   if (content === undefined) return ''
+  if (content.values.length === 0 && draft.basedOn !== null) {
+    const { ttlSeconds } = editOf([draft.basedOn], {}, {})
+    const lifetime = ttlSeconds ? `, with a time to live of ${roughDuration(ttlSeconds)}` : ''
+    return `The key has changed since you began this edit, and has no value now. Saving creates it again${lifetime}.`
+  }
   if (isOvertaken(draft, content))
     return 'The key has changed since you began this edit. Saving replaces what is shown above.'
   if (bucket?.type === 'lww')

@@ -1,5 +1,9 @@
+import { listCall } from '../../../client/data-calls.ts'
+import { HttpCaller } from '../../../client/http-caller.ts'
+import { listResultOf, type PageJson } from '../../../client/results.ts'
 import type { KeyDetails } from '../../../client/types.ts'
 import { nodeClient } from '../api/call-node.ts'
+import { clientOptions } from '../api/session.ts'
 
 const keysPerPage = 100
 
@@ -14,6 +18,8 @@ export interface ShownKeyPage {
   readonly keys: readonly KeyDetails[]
   /** The start of the next page, or null on the last page. */
   readonly next: string | null
+  /** Whether a part of the page was listed without a majority of its replicas. */
+  readonly isMinority: boolean
 }
 
 export async function fetchKeyPage(
@@ -21,8 +27,32 @@ export async function fetchKeyPage(
   start: string,
   signal: AbortSignal
 ): Promise<ShownKeyPage> {
+  const caller = new HttpCaller(clientOptions())
   const keys: KeyDetails[] = []
-  const range = { prefix, start: start || undefined, limit: keysPerPage + 1, signal }
-  for await (const key of nodeClient().details(bucket, range)) keys.push(key)
-  return { start, keys: keys.slice(0, keysPerPage), next: keys[keysPerPage]?.key ?? null }
+  let isMinority = false
+  let cursor: string | undefined
+  // The client's iterators hide the responses, and with them the mark of a minority.
+  do {
+    const limit = keysPerPage + 1 - keys.length
+    const options = { prefix, start: start || undefined, limit, cursor, details: true, signal }
+    const request = listCall(bucket, options)
+    const json = await caller.json<PageJson & { minority?: boolean }>(request, 'details')
+    keys.push(...(listResultOf(json).details ?? []))
+    isMinority ||= json.minority === true
+    cursor = json.cursor ?? undefined
+  } while (cursor !== undefined && keys.length <= keysPerPage)
+  const next = keys[keysPerPage]?.key ?? null
+  return { start, keys: keys.slice(0, keysPerPage), next, isMinority }
+}
+
+/** Returns the start of the page that ends before `end`. The start of the first page is empty. */
+export async function fetchPreviousStart(
+  { bucket, prefix }: KeySelection,
+  end: string,
+  signal: AbortSignal
+): Promise<string> {
+  const keys: string[] = []
+  const range = { prefix, end, reverse: true, limit: keysPerPage + 1, signal }
+  for await (const key of nodeClient().keys(bucket, range)) keys.push(key)
+  return keys.length > keysPerPage ? (keys[keysPerPage - 1] ?? '') : ''
 }

@@ -3,30 +3,43 @@
  * so it never replaces a value that the user has not seen, except for a put in an `lww` bucket.
  */
 
+import { AnnealClientError } from '../../../client/client-error.ts'
+import { putCall } from '../../../client/data-calls.ts'
 import { editOf } from '../../../client/edit.ts'
 import type { KeyStatus } from '../../../client/gen/admin-types.ts'
+import { HttpCaller } from '../../../client/http-caller.ts'
 import { segment } from '../../../client/requests.ts'
+import { writeResultOf } from '../../../client/results.ts'
 import type {
   BatchOperation,
   BatchResult,
   BucketProperties,
+  PutOptions,
   Sibling
 } from '../../../client/types.ts'
 import { callNode, nodeClient } from '../api/call-node.ts'
+import { clientOptions, nodeUrl } from '../api/session.ts'
 
 export interface KeyAddress {
   readonly bucket: string
   readonly key: string
 }
 
+export interface Acknowledgement {
+  /** Whether the node has answered without a majority of the replicas, as the quorum `available` allows. */
+  readonly isMinority: boolean
+}
+
 /** The result of a read. */
-export interface KeyContent {
+export interface KeyContent extends Acknowledgement {
   /** The siblings, the latest first. Empty if the key has no value. */
   readonly values: readonly Sibling[]
   readonly context: string
   /** The ETag that stands for all values; null if there is none. */
   readonly etag: string | null
   readonly isConsistent: boolean
+  /** By `performance.now`. */
+  readonly readAtMs: number
 }
 
 export interface NewValue {
@@ -51,7 +64,9 @@ export async function fetchKeyContent({ bucket, key }: KeyAddress): Promise<KeyC
     context: result.context ?? '',
     etag: values.length === 0 ? null : (result.etag ?? null),
     // In a consistent bucket, a value has a revision, and an error says that nothing was applied.
-    isConsistent: (result.revision ?? result['applied']) !== undefined
+    isConsistent: (result.revision ?? result['applied']) !== undefined,
+    isMinority: result['minority'] === true,
+    readAtMs: performance.now()
   }
 }
 
@@ -60,12 +75,12 @@ export async function replaceSeenValues(
   { bucket, key }: KeyAddress,
   seen: KeyContent,
   { body, contentType, bucketType, basedOn }: NewValue
-): Promise<void> {
+): Promise<Acknowledgement> {
   // In `lww`, the write replaces a newer value too, whose content type must stay.
   const { values } = bucketType === 'lww' ? await fetchKeyContent({ bucket, key }) : seen
   const [current] = values
   const condition = current ? { ifMatch: current.etag } : { ifNoneMatch: '*' }
-  await nodeClient().put(bucket, key, body, {
+  return put({ bucket, key }, body, {
     ...editOf(current || !basedOn ? values : [basedOn], { contentType }, {}),
     keepTtl: current !== undefined,
     keepMeta: current !== undefined,
@@ -79,8 +94,8 @@ export async function keepSibling(
   { bucket, key }: KeyAddress,
   { context }: KeyContent,
   kept: Sibling
-): Promise<void> {
-  await nodeClient().put(bucket, key, kept.value, {
+): Promise<Acknowledgement> {
+  return put({ bucket, key }, kept.value, {
     ...editOf([kept], {}, {}),
     sibling: kept.etag,
     bucketType: 'siblings',
@@ -91,16 +106,35 @@ export async function keepSibling(
 export async function deleteSeenValues(
   { bucket, key }: KeyAddress,
   seen: KeyContent
-): Promise<void> {
+): Promise<Acknowledgement> {
   const condition = seen.isConsistent ? { ifMatch: seen.values[0]?.etag } : { onlySeen: true }
-  await runInBatch({ op: 'delete', bucket, key, context: seen.context, ...condition })
+  const result = await runInBatch({
+    op: 'delete',
+    bucket,
+    key,
+    context: seen.context,
+    ...condition
+  })
+  return { isMinority: result['minority'] === true }
+}
+
+async function put(
+  { bucket, key }: KeyAddress,
+  body: NewValue['body'],
+  options: PutOptions
+): Promise<Acknowledgement> {
+  const answer = await new HttpCaller(clientOptions()).call(putCall(bucket, key, body, options))
+  // This throws if the response is not that of a node, such as the login page of a proxy.
+  writeResultOf(answer)
+  return { isMinority: answer.headers.get('x-minority') === 'true' }
 }
 
 /** A batch can address every key, also one that a URL cannot. An absent key and a failed condition are no errors. */
 async function runInBatch(operation: BatchOperation): Promise<BatchResult> {
   const [result] = await nodeClient().batch([operation])
   if (result === undefined) throw new Error('The node has returned no result.')
-  if (result.status >= 400 && ![404, 412].includes(result.status)) throw new Error(result.detail)
+  if (result.status >= 400 && ![404, 412].includes(result.status))
+    throw AnnealClientError.fromResult(nodeUrl.href, result)
   return result
 }
 

@@ -1,4 +1,4 @@
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { KeyDetails } from '../../../client/types.ts'
 import { showSize } from '../../../core/wording.ts'
 import { Card } from '../components/card.tsx'
@@ -21,11 +21,14 @@ const watchMarks = {
 interface KeysCardProps {
   /** The card ignores a change of the selection, so the selection must also be its key. */
   selection: KeySelection | null
+  /** The key at which the page starts. */
+  start: string
   isShown: boolean
   /** A change of this value lists the page again. */
   reloadOn: unknown
   current: KeyAddress | undefined
   onOpen: (bucket: string, key: string) => void
+  onTurn: (start: string) => void
   onReset: () => void
   onChange: (name: KeyAddress, etag: string | null) => void
 }
@@ -35,7 +38,7 @@ export function KeysCard(props: KeysCardProps) {
   const { bucket = '', prefix = '' } = selection ?? {}
   const { list, state } = useLiveKeyList(props)
   const { page, watch } = state
-  const hasPrevious = page !== null && page.start !== ''
+  const hasPrevious = props.start !== ''
   const hasNext = page !== null && page.next !== null
 
   const heading = `Keys of ${printableName(bucket)}${prefix && ` that start with ${printableName(prefix)}`}`
@@ -50,6 +53,7 @@ export function KeysCard(props: KeysCardProps) {
       <ChoiceList
         key={page?.start}
         id="keys"
+        label="Keys"
         choices={(page?.keys ?? []).map((details) => ({
           name: details.key,
           detail: detailsText(details)
@@ -65,11 +69,16 @@ export function KeysCard(props: KeysCardProps) {
           type="button"
           id="previous-keys"
           disabled={!hasPrevious}
-          onClick={() => list?.turn('previous')}
+          onClick={() => void list?.turnBack()}
         >
           Previous
         </button>
-        <button type="button" id="next-keys" disabled={!hasNext} onClick={() => list?.turn('next')}>
+        <button
+          type="button"
+          id="next-keys"
+          disabled={!hasNext}
+          onClick={() => list?.turnForward()}
+        >
           Next
         </button>
       </div>
@@ -91,7 +100,7 @@ function detailsText({ size, contentType, siblings, lastModified, expires }: Key
 }
 
 function useLiveKeyList(props: KeysCardProps) {
-  const { selection, isShown, reloadOn } = props
+  const { selection, start, isShown, reloadOn } = props
   const [state, onState] = useState<KeyListState>({ page: null, error: '', watch: 'starting' })
   // The list outlives a render, and must call the listeners of the latest one.
   const latest = useRef(props)
@@ -101,6 +110,7 @@ function useLiveKeyList(props: KeysCardProps) {
       selection &&
       new LiveKeyList(selection, {
         onState,
+        onTurn: (start) => latest.current.onTurn(start),
         onReset: () => latest.current.onReset(),
         onChange: (key, etag) => latest.current.onChange({ bucket: selection.bucket, key }, etag)
       })
@@ -108,9 +118,9 @@ function useLiveKeyList(props: KeysCardProps) {
   // A browser opens at most six connections to a node, so the watches of hidden tabs would block the requests of the visible one.
   const isVisible = useTabVisible() && isShown
 
-  useEffect(() => {
-    void list?.list()
-  }, [list, reloadOn])
+  useLayoutEffect(() => {
+    list?.show(start)
+  }, [list, start, reloadOn])
 
   useEffect(() => {
     const stop = new AbortController()
@@ -124,5 +134,7 @@ function useLiveKeyList(props: KeysCardProps) {
 function ListNote({ page, error }: KeyListState) {
   if (error !== '') return <p class="error">{error}</p>
   if (page === null) return <Note>Listing…</Note>
+  if (page.isMinority)
+    return <Mark tone="warn" text="Listed without a majority, so keys may be missing or old." />
   return page.keys.length === 0 && page.next === null ? <Note>None found.</Note> : null
 }

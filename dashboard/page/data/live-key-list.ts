@@ -1,13 +1,18 @@
 import { AnnealClient } from '../../../client/client.ts'
 import { AnnealClientError } from '../../../client/client-error.ts'
 import { sleep } from '../../../client/sleep.ts'
-import { messageOf } from '../../../core/errors.ts'
 import { clientOptions } from '../api/session.ts'
 import { retryLoadMs } from '../hooks/use-polled.ts'
-import { fetchKeyPage, type KeySelection, type ShownKeyPage } from './key-page.ts'
+import { failureText } from './failure-text.ts'
+import {
+  fetchKeyPage,
+  fetchPreviousStart,
+  type KeySelection,
+  type ShownKeyPage
+} from './key-page.ts'
 
 export interface KeyListState {
-  /** Null until the first listing has arrived. */
+  /** Null until the first listing has arrived, and if a page that was asked for cannot be listed. */
   readonly page: ShownKeyPage | null
   /** Why the last listing failed, or empty. */
   readonly error: string
@@ -16,6 +21,8 @@ export interface KeyListState {
 
 interface KeyListListener {
   onState(state: KeyListState): void
+  /** The user wants the page with this start. The URL decides, so the list waits for `show`. */
+  onTurn(start: string): void
   /** The bucket was dropped or got a new type. */
   onReset(): void
   /** A key was written, and has this ETag now. Null stands for a delete. */
@@ -41,8 +48,9 @@ export class LiveKeyList {
   readonly #selection: KeySelection
   readonly #listener: KeyListListener
   #state: KeyListState = { page: null, error: '', watch: 'starting' }
-  /** The starts of the pages up to the one that is shown. */
-  #starts = ['']
+  #start = ''
+  /** By the start of a page, the start of the page from which the user has turned to it. */
+  readonly #previousStarts = new Map<string, string>()
   #listTimer: ReturnType<typeof setTimeout> | undefined
   #isListing = false
   #needsListing = false
@@ -67,7 +75,7 @@ export class LiveKeyList {
       if (wasLive) retryMs = retryMsMin
       this.#update({ watch: end === 'busy' ? 'delayed' : 'reconnecting' })
       if (end === 'reset') {
-        this.#starts = ['']
+        this.#previousStarts.clear()
         this.#listener.onReset()
       }
       // A listing may succeed while a watch lacks its quorum.
@@ -83,27 +91,50 @@ export class LiveKeyList {
     this.#isListing = true
     while (this.#needsListing && !this.#signal.aborted) {
       const signal = this.#signal
-      const start = this.#starts.at(-1) ?? ''
+      const start = this.#start
       this.#needsListing = false
       try {
         const page = await fetchKeyPage(this.#selection, start, signal)
-        if (!signal.aborted && start === this.#starts.at(-1)) this.#update({ page, error: '' })
+        if (!signal.aborted && start === this.#start) this.#update({ page, error: '' })
       } catch (thrown) {
         if (signal.aborted) continue
-        this.#update({ error: messageOf(thrown) })
+        const { page } = this.#state
+        this.#update({
+          page: page?.start === this.#start ? page : null,
+          error: failureText(thrown)
+        })
         this.#listAfter(retryLoadMs)
       }
     }
     this.#isListing = false
   }
 
-  turn(direction: 'previous' | 'next'): void {
-    const { page } = this.#state
-    if (page !== null && page.start === this.#starts.at(-1)) {
-      if (direction === 'next' && page.next !== null) this.#starts.push(page.next)
-      if (direction === 'previous' && this.#starts.length > 1) this.#starts.pop()
-    }
+  /** Lists the page with this start. */
+  show(start: string): void {
+    this.#start = start
     void this.list()
+  }
+
+  turnForward(): void {
+    const { page } = this.#state
+    if (page?.start !== this.#start || page.next === null) return
+    this.#previousStarts.set(page.next, page.start)
+    this.#listener.onTurn(page.next)
+  }
+
+  /** Turns to the page from which the user came. After a link or a reload, it must look for the previous page. */
+  async turnBack(): Promise<void> {
+    const [start, signal] = [this.#start, this.#signal]
+    try {
+      const previous =
+        this.#previousStarts.get(start) ??
+        (await fetchPreviousStart(this.#selection, start, signal))
+      if (!signal.aborted && start === this.#start) this.#listener.onTurn(previous)
+    } catch (thrown) {
+      if (signal.aborted) return
+      this.#update({ error: failureText(thrown) })
+      this.#listAfter(retryLoadMs)
+    }
   }
 
   /** Runs one watch until it is too busy. Rejects if its connection fails, because a listing is cheaper than catching up. */

@@ -5,7 +5,9 @@ import { messageOf } from '../../../core/errors.ts'
 import { nodeClient } from '../api/call-node.ts'
 import { retryLoadMs } from '../hooks/use-polled.ts'
 import { discardDrafts, isChanged, isSameKey } from './drafts.ts'
+import { failureText } from './failure-text.ts'
 import { fetchKeyContent, type KeyAddress, type KeyContent } from './key-requests.ts'
+import { type Freshness, useFreshness } from './use-freshness.ts'
 
 /** What the page knows of the open key. The optional fields arrive one after another. */
 export interface ShownKey {
@@ -17,12 +19,11 @@ export interface ShownKey {
   readonly inspectionError?: string | undefined
   readonly content?: KeyContent
   readonly contentError?: string | undefined
-  /** The ETag of the latest change that a watch has reported, or null if that was a delete. */
-  readonly watchedEtag?: string | null
 }
 
 export interface KeyController {
   readonly shown: ShownKey | null
+  readonly freshness: Freshness
   open(name: KeyAddress): void
   close(): void
   /** Reads the key again after a write. Resolves with null if the read fails. */
@@ -39,6 +40,7 @@ export interface KeyController {
  */
 export function useOpenKey(isVisible: boolean, onWritten: () => void): KeyController {
   const [shown, setShown] = useState<ShownKey | null>(null)
+  const { freshness, noteChange } = useFreshness(shown?.name, shown?.content, isVisible)
 
   function updateIf(name: KeyAddress | undefined, change: Partial<ShownKey>): void {
     setShown((now) => (now !== null && now.name === name ? { ...now, ...change } : now))
@@ -65,6 +67,7 @@ export function useOpenKey(isVisible: boolean, onWritten: () => void): KeyContro
 
   return {
     shown,
+    freshness,
     open(name) {
       discardDrafts((draft) => !isChanged(draft))
       setShown({ name })
@@ -81,8 +84,7 @@ export function useOpenKey(isVisible: boolean, onWritten: () => void): KeyContro
       return content
     },
     update: (change) => updateIf(shown?.name, change),
-    noteChange: (name, watchedEtag) =>
-      setShown((now) => (now !== null && isSameKey(now.name, name) ? { ...now, watchedEtag } : now))
+    noteChange
   }
 }
 
@@ -101,7 +103,7 @@ async function inspect({ bucket, key }: KeyAddress): Promise<Partial<ShownKey>> 
 function readContent(name: KeyAddress): Promise<Pick<ShownKey, 'content' | 'contentError'>> {
   return fetchKeyContent(name).then(
     (content) => ({ content, contentError: undefined }),
-    (thrown) => ({ contentError: messageOf(thrown) })
+    (thrown) => ({ contentError: failureText(thrown) })
   )
 }
 

@@ -1,20 +1,23 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { messageOf } from '../../../core/errors.ts'
+import { Mark } from '../components/mark.tsx'
 import { NameInput } from '../components/name-input.tsx'
 import { changeDraft, type Draft, isChanged } from './drafts.ts'
 import { afterInput } from './edited-text.ts'
+import { failureText } from './failure-text.ts'
 
 interface ValueEditorProps {
   draft: Draft
   /** Says what saving replaces, or is empty. */
   note: string
-  onSave: () => Promise<void>
+  /** Resolves with a warning if the outcome is unknown, and otherwise with an empty text. */
+  onSave: () => Promise<string>
   onDiscard: () => void
 }
 
 export function ValueEditor({ draft, note, onSave, onDiscard }: ValueEditorProps) {
   const [isSaving, setSaving] = useState(false)
   const [error, setError] = useState('')
+  const [warning, setWarning] = useState('')
   const form = useRef<HTMLFormElement>(null)
 
   // An earlier draft appears when its key is opened, and must not take the focus then.
@@ -28,7 +31,7 @@ export function ValueEditor({ draft, note, onSave, onDiscard }: ValueEditorProps
     if (isSaving) return
     setSaving(true)
     setError('')
-    await onSave().catch((thrown) => setError(messageOf(thrown)))
+    await onSave().then(setWarning, (thrown) => setError(failureText(thrown)))
     setSaving(false)
   }
 
@@ -50,6 +53,9 @@ export function ValueEditor({ draft, note, onSave, onDiscard }: ValueEditorProps
       </button>
       <p id="edit-note" class="quiet wide" aria-live="polite">
         {note} {draft.file && draft.edited && 'Saving writes the file, and not the text.'}
+      </p>
+      <p id="edit-outcome" class="wide" hidden={warning === ''}>
+        <Mark tone="warn" text={warning} />
       </p>
       <p class="error wide" role="alert">
         {error}
