@@ -5,7 +5,7 @@
 
 import { assert } from '../../core/assert.ts'
 import { ByteReader, compareBytes } from '../../core/bytes.ts'
-import { AnnealError, badBody, notReady, withDetails } from '../../core/errors.ts'
+import { AnnealError, badBody } from '../../core/errors.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { keyText } from '../../core/key-text.ts'
 import { atomicKeysMax, atomicValueBytesMax } from '../../core/limits.ts'
@@ -16,7 +16,7 @@ import type { ConsistentKeys } from '../data/consistent-keys.ts'
 import type { KeyView, Started, WriteRequest } from '../data/data-request.ts'
 import type { DataService } from '../data/data-service.ts'
 import type { Requests } from '../data/open-requests.ts'
-import { type Command, type CommandReply, findReceipt, notApplied } from '../paxos/command.ts'
+import { findReceipt, notApplied } from '../paxos/command.ts'
 import type { CommandRouter } from '../paxos/command-router.ts'
 import { checkArrival } from '../paxos/late-arrival.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
@@ -24,32 +24,28 @@ import type { Body } from '../peers/requests.ts'
 import { checkPut } from '../quorum/write/value-limits.ts'
 import {
   type AtomicCall,
+  type AttemptTurn,
   type CallOutcome,
   hasWrites,
   type KeyPart,
-  type KeyPut
+  type KeyPut,
+  patienceOf,
+  proven
 } from './atomic-call.ts'
 import { answerOfOutcome, forwardCall, forwardedCallOf, substituteFor } from './forward-call.ts'
-import type { Intent } from './intent-codec.ts'
 import { IntentResolver } from './intent-resolver.ts'
 import { KeyLines } from './key-lines.ts'
 import { OpenAttempts } from './open-attempts.ts'
+import { checkAll, type ReadAll, secondPass, snapshotAttempt } from './snapshot.ts'
 import {
-  askCommand,
   atomicSteps,
   type CommitFailure,
   checkCommand,
-  commitCommand,
   decisionOf,
   failCommand,
-  holds,
-  type LockKind,
-  lockCommand,
-  lockOutcomeOf,
-  noToken,
-  standingOf,
-  timeOfLock
+  holds
 } from './steps.ts'
+import { decide, runStep, Transaction, type TransactionHost } from './transaction.ts'
 
 /** What an atomic write checks and does on one of its keys. */
 export interface AtomicPart {
@@ -71,28 +67,16 @@ interface AtomicPut {
 /** A part that still has the TTL as the client has given it. */
 type GivenPart = KeyPart & AtomicPart
 
-/** The first attempt of a call is as fast as it can be. A later one locks the keys one after the other, and waits in line for each. */
-export type AttemptTurn = 'first' | 'later'
-
-/** The locks of one attempt. `tokens` are those of the keys after the anchor. */
-export interface Locks {
-  readonly token: bigint
-  readonly tokens: readonly bigint[]
-  /** For a timed call, the cluster's time at the lock of the anchor. */
-  readonly sinceMs: number
-}
-
-/** The outcome of a call that has written nothing, and whose checks or reads have held at one instant. */
-export const proven = { kind: 'committed', isOwn: false } as const
+type Attempt = (turn: AttemptTurn) => Promise<CallOutcome>
 
 /** Coordinates the atomic writes and the snapshots that this node's clients send. */
-export class AtomicWrites {
+export class AtomicWrites implements TransactionHost {
   /** Since the node started. A call may meet several conflicts, and commit all the same. */
   readonly counters = { commits: 0, unmet: 0, conflicts: 0 }
   readonly attempts: OpenAttempts
   readonly resolver: IntentResolver
   readonly context: PaxosContext
-  readonly #commands: CommandRouter
+  readonly commands: CommandRouter
   readonly #data: DataService
   readonly #keys: ConsistentKeys
   readonly #lines: KeyLines
@@ -104,7 +88,7 @@ export class AtomicWrites {
     this.#data = data
     this.#keys = consistentKeys
     this.context = context
-    this.#commands = commands
+    this.commands = commands
     this.#lines = new KeyLines(context.deadlines)
     this.attempts = new OpenAttempts(context)
     this.resolver = new IntentResolver(context, commands, this.attempts)
@@ -161,20 +145,15 @@ export class AtomicWrites {
         const parts = [...new Map(keys.map((key) => [key.id, { key }])).values()]
         const call = callOf(parts, request)
         const views = new Map<string, KeyView>()
-        const readAll = (holdsLocks: boolean) =>
+        const readAll: ReadAll = (passesLocks) =>
           Promise.all(
             call.parts.map(async ({ key }) => {
-              const view = await this.#keys.getPart(key, request, holdsLocks)
+              const view = await this.#keys.getPart(key, request, passesLocks)
               views.set(key.id, view)
               return view.revision
             })
           )
-        const outcome = await this.untilNoConflict(call, async (turn) => {
-          if (turn === 'first') return this.secondPass(call, await readAll(false))
-          if (substituteFor(this.context, call) === null) return this.#readLocked(call, readAll)
-          const message = `node ${this.context.selfId} is slow, and the locks of a snapshot would hold up other clients: use another node`
-          throw notApplied(notReady(message))
-        })
+        const outcome = await this.untilNoConflict(call, snapshotAttempt(this, call, readAll))
         if (outcome.kind !== 'committed') throw errorOf(call, outcome)
         return keys.flatMap((key) => views.get(key.id) ?? [])
       }
@@ -210,7 +189,7 @@ export class AtomicWrites {
     outcome ??= await (hasWrites(call.parts)
       ? this.#commitInTurn(await this.#withKeptExpiries(call))
       : this.untilNoConflict(call, (turn) =>
-          turn === 'later' ? this.#readLocked(call) : this.#verify(call)
+          turn === 'later' ? this.#lockAndDecide(call, turn) : this.#verify(call)
         ))
     // Rule 5: the first attempt may still be on its way, and must not commit after its repeat has reported a failure.
     if (
@@ -218,7 +197,7 @@ export class AtomicWrites {
       !outcome.hasReceipt &&
       call.identity?.isFirstAttempt === false
     )
-      outcome = await this.#decide(call, failCommand(outcome))
+      outcome = await decide(this, call, failCommand(outcome))
     if (outcome.kind === 'unmet') this.counters.unmet++
     return outcome
   }
@@ -226,24 +205,22 @@ export class AtomicWrites {
   /** Returns the outcome that an earlier attempt has left on the anchor, or null. */
   async #earlierOutcome({ anchor, identity, request }: AtomicCall): Promise<CallOutcome | null> {
     if (identity?.isFirstAttempt !== false) return null
-    const reply = await this.#commands.run(anchor.key, { ...findReceipt, identity }, request)
+    const reply = await this.commands.run(anchor.key, { ...findReceipt, identity }, request)
     return reply.hasReceipt ? { ...decisionOf(reply), hasReceipt: true } : null
   }
 
-  /** Makes attempts until half of the time is over. Between two of them, the call holds no lock. */
-  async untilNoConflict(
-    call: AtomicCall,
-    attempt: (turn: AttemptTurn) => Promise<CallOutcome>
-  ): Promise<CallOutcome> {
-    const { deadline } = call.request
+  /** Makes attempts until half of the call's patience is over. Between two of them, the call holds no lock. */
+  async untilNoConflict(call: AtomicCall, attempt: Attempt): Promise<CallOutcome> {
+    const patience = patienceOf(call)
     for (let turn: AttemptTurn = 'first'; ; turn = 'later') {
       const outcome = await attempt(turn)
       if (outcome.kind !== 'conflict') return outcome
       this.counters.conflicts++
-      if (outcome.hasReceipt || deadline.leftMs < deadline.timeoutMs / 2) return outcome
+      const isOver = patience.leftMs < patience.timeoutMs / 2 || call.request.hasLeft?.()
+      if (outcome.hasReceipt || isOver) return outcome
       // The transaction that was in the way has probably made the check fail. A read finds that out without a lock.
       const { key, conditions } = call.parts[outcome.place] ?? call.anchor
-      if (conditions && !holds(await this.step(call, key, checkCommand(conditions))))
+      if (conditions && !holds(await runStep(this, call, key, checkCommand(conditions))))
         return { kind: 'unmet', place: outcome.place }
     }
   }
@@ -254,7 +231,7 @@ export class AtomicWrites {
     const parts = await Promise.all(
       call.parts.map(async (part) => {
         if (!part.write?.keepsExpiry) return part
-        const { expiresAtMs } = await this.step(call, part.key, checkCommand(part.conditions))
+        const { expiresAtMs } = await runStep(this, call, part.key, checkCommand(part.conditions))
         return { ...part, write: { ...part.write, ttlMs: 0, expiresAtMs } }
       })
     )
@@ -262,117 +239,32 @@ export class AtomicWrites {
   }
 
   #commitInTurn(call: AtomicCall): Promise<CallOutcome> {
-    return this.inTurn(call, (turn) =>
-      this.withLocks(call, turn, (locks) => this.commit(call, locks))
-    )
+    return this.inTurn(call, (turn) => this.#lockAndDecide(call, turn))
+  }
+
+  /** Locks the keys of a call, and commits its writes. If it has none, the locks prove its checks. */
+  async #lockAndDecide(call: AtomicCall, turn: AttemptTurn): Promise<CallOutcome> {
+    using transaction = new Transaction(this, call)
+    const failure = await transaction.lock(turn)
+    if (failure !== null) return failure
+    return await (hasWrites(call.parts) ? transaction.commit() : transaction.confirmReads())
   }
 
   /** Like `untilNoConflict`, after the earlier calls of this node that write the same keys. */
-  async inTurn(
-    call: AtomicCall,
-    attempt: (turn: AttemptTurn) => Promise<CallOutcome>
-  ): Promise<CallOutcome> {
+  async inTurn(call: AtomicCall, attempt: Attempt): Promise<CallOutcome> {
     const entered: string[] = []
-    let hasWaited = false
+    const waiter = { deadline: patienceOf(call), caller: call.request.caller }
     try {
       for (const [place, { key, conditions }] of call.parts.entries()) {
         // Calls that name a key's ETag form no long line, because one commit makes them all fail.
         if (namesOneRevision(conditions)) continue
-        const turn = this.#lines.enter(key.id, call.request)
-        hasWaited ||= turn !== true
+        const turn = this.#lines.enter(key.id, waiter)
         if (turn !== true && !(await turn)) return { kind: 'conflict', place }
         entered.push(key.id)
       }
-      // A call that has waited knows that a key is busy, and a first attempt would only find that out.
-      return await this.untilNoConflict(call, (turn) => attempt(hasWaited ? 'later' : turn))
+      return await this.untilNoConflict(call, attempt)
     } finally {
       for (const id of entered) this.#lines.leave(id)
-    }
-  }
-
-  /** Decides a call that holds all its locks. */
-  async commit(call: AtomicCall, { token, tokens }: Locks): Promise<CallOutcome> {
-    const outcome = await this.#decide(call, commitCommand(token, tokens), token)
-    if (outcome.kind === 'committed' && outcome.isOwn) this.counters.commits++
-    return outcome
-  }
-
-  /** Proves the checks of a call that writes nothing by locking its keys, and runs `readAll` meanwhile. */
-  #readLocked(
-    call: AtomicCall,
-    readAll?: (holdsLocks: true) => Promise<unknown>
-  ): Promise<CallOutcome> {
-    return this.withLocks(call, 'later', async (locks) => {
-      await readAll?.(true)
-      return this.confirmReads(call, locks)
-    })
-  }
-
-  /** Rule 13: a waiter may have aborted the transaction, and a write may then have changed a key that it had locked. */
-  async confirmReads(call: AtomicCall, { token }: Locks): Promise<CallOutcome> {
-    const standing = standingOf(await this.step(call, call.anchor.key, askCommand(token, false)))
-    return standing?.isPending ? proven : { kind: 'conflict', place: 0 }
-  }
-
-  /** Locks the anchor, then the other keys, and calls `decide`. The keys are released in the background, and applied after an own commit. */
-  async withLocks(
-    call: AtomicCall,
-    turn: AttemptTurn,
-    decide: (locks: Locks) => Promise<CallOutcome>
-  ): Promise<CallOutcome> {
-    const { anchor, parts } = call
-    const attempt = this.attempts.open()
-    const others = parts.slice(1)
-    const names = others.map(({ key }) => key.key)
-    /** The values of one call with the same TTL expire together, because all count from the time of the anchor's lock. */
-    let sinceMs = 0
-    const lock = async (part: KeyPart, place: number, kind: LockKind, transaction: bigint) => {
-      const { key, conditions, write } = part
-      const intent = {
-        attempt,
-        anchor: anchor.key.key,
-        transaction,
-        others: place === 0 ? names : [],
-        next: nextOf(part, sinceMs)
-      }
-      try {
-        const reply = await this.step(
-          call,
-          key,
-          lockCommand(kind, intent, conditions, write?.ttlMs ?? 0)
-        )
-        const outcome = lockOutcomeOf(reply, place)
-        if (kind === 'timedAnchor' && typeof outcome === 'bigint') sinceMs = timeOfLock(reply)
-        return outcome
-      } catch (thrown) {
-        if (AnnealError.from(thrown).code === 'conflict')
-          return { kind: 'conflict', place } as const
-        if (place === 0) void this.resolver.free(anchor.key)
-        throw thrown
-      }
-    }
-    // A repeated lock derives its time from the anchor's expiry, so an anchor that keeps its expiry cannot tell the time.
-    const isTimed =
-      call.isTimed || (!anchor.write?.expiresAtMs && others.some(({ write }) => write?.ttlMs))
-    let token: bigint | CommitFailure | null = null
-    let applied: readonly bigint[] | null = null
-    try {
-      // Rule 1.
-      token = await lock(anchor, 0, isTimed ? 'timedAnchor' : 'anchor', noToken)
-      if (typeof token !== 'bigint') return token
-      const transaction = token
-      // Rule 2: a key that is only checked is locked too.
-      const tokens = await lockOthers(others, turn, (part, place, kind) =>
-        lock(part, place, kind, transaction)
-      )
-      if (!Array.isArray(tokens)) return tokens
-      const outcome = await decide({ token, tokens, sinceMs })
-      if (outcome.kind === 'committed' && outcome.isOwn) applied = tokens
-      return outcome
-    } finally {
-      this.attempts.close(attempt)
-      if (typeof token === 'bigint')
-        void this.resolver.finish({ anchor: anchor.key, token }, names, applied)
     }
   }
 
@@ -381,49 +273,12 @@ export class AtomicWrites {
    * the client has read has had it since the call began. Any other check needs the same revisions in a second pass.
    */
   async #verify(call: AtomicCall): Promise<CallOutcome> {
-    const first = await this.#checkAll(call)
+    const first = await checkAll(this, call)
     const unmet = first.findIndex((reply) => !holds(reply))
     if (unmet >= 0) return { kind: 'unmet', place: unmet }
     const namesEtags = call.parts.every(({ conditions }) => namesOneRevision(conditions))
-    return namesEtags
-      ? proven
-      : this.secondPass(
-          call,
-          first.map(({ revision }) => revision)
-        )
-  }
-
-  /** Rule 12: keys that still have the revisions of a first pass all had them between the two passes. */
-  async secondPass(call: AtomicCall, first: readonly (bigint | undefined)[]): Promise<CallOutcome> {
-    if (first.length === 1) return proven
-    const changed = (await this.#checkAll(call)).findIndex(
-      ({ revision }, i) => revision !== first[i]
-    )
-    return changed < 0 ? proven : { kind: 'conflict', place: changed }
-  }
-
-  #checkAll(call: AtomicCall): Promise<CommandReply[]> {
-    return Promise.all(
-      call.parts.map(({ key, conditions }) => this.step(call, key, checkCommand(conditions)))
-    )
-  }
-
-  /** Runs the one command that has the call's identity, and so finds or leaves its receipt. */
-  async #decide(call: AtomicCall, command: Command, token?: bigint): Promise<CallOutcome> {
-    const { anchor, identity, request } = call
-    const reply = await this.#commands.run(anchor.key, { ...command, identity }, request)
-    return { ...decisionOf(reply, token), hasReceipt: reply.hasReceipt }
-  }
-
-  /** Runs a step before the decision. However it fails, this attempt has no effect. */
-  step({ request }: AtomicCall, key: ObjectKey, command: Command): Promise<CommandReply> {
-    return this.#commands.run(key, command, request).catch((thrown) => {
-      const error = AnnealError.from(thrown)
-      if (error.details['applied'] !== 'unknown')
-        throw withDetails(error, { key: keyText(key.key) })
-      const message = `the key ${JSON.stringify(keyText(key.key))} could not be locked in time, so nothing was written: retry, and run \`anneal status\` if this persists`
-      throw notApplied(new AnnealError(error.code, message))
-    })
+    const revisions = first.map(({ revision }) => revision)
+    return namesEtags ? proven : secondPass(this, call, revisions)
   }
 
   #partOf(bucket: string, key: ObjectKey, { conditions, write }: AtomicPart): GivenPart {
@@ -445,38 +300,6 @@ function callOf(given: readonly GivenPart[], request: Started<WriteRequest>): At
       ? { ...idempotencyKey, fingerprint: fingerprintOf(parts) }
       : undefined
   return { anchor, parts, identity, request }
-}
-
-/**
- * Locks the keys after the anchor, and returns their tokens or the first failure. A first attempt waits for no key while it holds
- * a lock. A later one waits only for a key that is greater than all that it holds. So there is no deadlock.
- */
-async function lockOthers(
-  others: readonly KeyPart[],
-  turn: AttemptTurn,
-  lock: (part: KeyPart, place: number, kind: LockKind) => Promise<bigint | CommitFailure>
-): Promise<bigint[] | CommitFailure> {
-  if (turn === 'first') {
-    const locks = await Promise.all(others.map((part, i) => lock(part, i + 1, 'atOnce')))
-    const failures = locks.filter((one) => typeof one !== 'bigint')
-    const failure = failures.find(({ kind }) => kind === 'unmet') ?? failures[0]
-    return failure ?? locks.filter((one) => typeof one === 'bigint')
-  }
-  const tokens: bigint[] = []
-  for (const [i, part] of others.entries()) {
-    const token = await lock(part, i + 1, 'inLine')
-    if (typeof token !== 'bigint') return token
-    tokens.push(token)
-  }
-  return tokens
-}
-
-/** Returns what a key gets at the commit. With a `sinceMs` of 0, the key's proposer sets the expiry. */
-function nextOf({ write }: KeyPart, sinceMs: number): Intent['next'] {
-  if (!write) return write
-  const { value: bytes, contentType, ttlMs, meta = null } = write
-  const expiresAtMs = write.expiresAtMs ?? (sinceMs > 0 && ttlMs > 0 ? sinceMs + ttlMs : 0)
-  return { bytes, contentType, meta, expiresAtMs }
 }
 
 /** A checksum of what the client has asked for, which shows that an id was used for another call. */

@@ -2,7 +2,10 @@
 
 import type { Value } from '../paxos/command.ts'
 
-/** A key as a computation finds it. A key that it does not read looks as if it had never been written. */
+/** What a computation must know of a key. With `presence`, it finds a value without bytes. With `nothing`, the key looks as if it had never been written, and the computation writes it whatever it finds. */
+export type KeyNeed = 'nothing' | 'presence' | 'value'
+
+/** A key as a computation finds it. */
 export interface ComputedKey {
   readonly value: Value | null
   readonly revision: bigint
@@ -23,9 +26,11 @@ export interface LackOfRoom {
 
 /** What a caller does to several keys. */
 export interface Computation {
-  /** Distinct keys, at most `atomicKeysMax`. */
-  readonly keys: readonly { readonly name: Buffer; readonly isRead: boolean }[]
+  /** Distinct keys. Only a computation that reads may have more than `atomicKeysMax`, and it then fails at its first conflict. */
+  readonly keys: readonly { readonly name: Buffer; readonly need: KeyNeed }[]
   readonly isReadOnly: boolean
+  /** Whether the result depends on a revision, which also changes if a missing key is written and deleted again. */
+  readonly comparesRevisions: boolean
   /** The memory that the caller has reserved for the values of the keys. */
   readonly roomBytes: number
   /** It may be called several times, so it must have no side effect. `found` is in the order of `keys`. */

@@ -1,13 +1,14 @@
 /**
  * Reads several keys of one consistent bucket, computes their new values, and writes those, all at one instant. The first
- * attempt reads without locks, and commits if the keys are unchanged. A later one locks the keys before it reads them, so
- * that a key which changes all the time cannot starve it. The rules are numbered as in docs/internals/atomic.md.
+ * attempt computes before it locks the keys, and again under the locks if a key has changed. So a key that changes all the time
+ * cannot starve it. The rules are numbered as in docs/internals/atomic.md.
  */
 
 import { assert } from '../../core/assert.ts'
-import { compareBytes } from '../../core/bytes.ts'
+import { compareBytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { atomicValueBytesMax, clockSkewMsMax } from '../../core/limits.ts'
+import { lockWaitsLevel } from '../../core/feature-level.ts'
+import { atomicKeysMax, atomicValueBytesMax, clockSkewMsMax } from '../../core/limits.ts'
 import { sum, sumOf } from '../../core/lists.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
@@ -16,32 +17,49 @@ import { type CommandReply, notApplied } from '../paxos/command.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
 import { reservedRead, withheldBytesOf } from '../paxos/reserved-read.ts'
 import type { RequestRecord } from '../process/request-record.ts'
-import type { AtomicCall, CallOutcome, KeyPart } from './atomic-call.ts'
-import { type AtomicWrites, type AttemptTurn, proven } from './atomic-writes.ts'
+import {
+  type AtomicCall,
+  type AttemptTurn,
+  type CallOutcome,
+  conflict,
+  type KeyPart,
+  proven
+} from './atomic-call.ts'
+import type { AtomicWrites } from './atomic-writes.ts'
 import {
   type Computation,
   type Computed,
   type ComputedKey,
+  type KeyNeed,
   type LackOfRoom,
   unwrittenKey
 } from './computation.ts'
 import { forwardCall, substituteFor } from './forward-call.ts'
-import { holds, stageCommand } from './steps.ts'
+import { type ReadAll, secondPass, snapshotAttempt } from './snapshot.ts'
+import { holds, presenceCommand } from './steps.ts'
+import { runStep, Transaction } from './transaction.ts'
 
 /** A key of a computation. `index` is its place in `Computation.keys`. */
 interface ComputedPart {
   readonly key: ObjectKey
   readonly index: number
-  readonly isRead: boolean
+  readonly need: KeyNeed
 }
+
+/** The keys in the order of `Computation.keys`. */
+type Found = readonly ComputedKey[]
 
 /** What one attempt has read and computed. */
 interface Draft extends Computed {
-  readonly found: readonly ComputedKey[]
+  readonly found: Found
   readonly nowMs: number
 }
 
-const conflict = { kind: 'conflict', place: 0 } as const
+/**
+ * A Redis client expects no conflict, and does not repeat its command. So a computation waits for other transactions for six
+ * timeouts, which is half of this.
+ */
+const timeoutsOfPatience = 12
 
 /** One run of a computation. */
 export class ComputedWrite {
@@ -66,18 +84,21 @@ export class ComputedWrite {
     this.#atomic = atomic
     this.#computation = computation
     this.#parts = computation.keys
-      .map(({ name, isRead }, index) => ({ key: keyOf(bucket, name), index, isRead }))
+      .map(({ name, need }, index) => ({ key: keyOf(bucket, name), index, need }))
       .sort((a, b) => compareBytes(a.key.key, b.key.key))
-    this.#call = callOf(this.#parts, request, true)
+    const [anchor] = this.#parts
+    assert(anchor !== undefined, 'a computation has a key')
+    const { deadline } = request
+    const patience = deadline.allowing((timeoutsOfPatience - 1) * deadline.timeoutMs)
+    this.#call = { anchor, parts: this.#parts, identity: undefined, request, patience }
   }
 
-  /** Errors: `conflict`; those of `compute` and `CommandRouter.run`. */
+  /** Errors: `conflict`; those of `compute`, `snapshotAttempt` and `CommandRouter.run`. */
   async run(): Promise<Pick<Computed, 'result'> | LackOfRoom> {
-    const attempt = (turn: AttemptTurn) =>
-      this.#locksFirst(turn) ? this.#lockAndRead() : this.#readAndLock(turn)
-    const outcome = await (this.#computation.isReadOnly
-      ? this.#atomic.untilNoConflict(this.#call, attempt)
-      : this.#atomic.inTurn(this.#call, attempt))
+    // A node that does not know the time gets it with the lock of the anchor.
+    const outcome = await (this.#computation.isReadOnly && this.#context.clock.isAgreed
+      ? this.#computeOnSnapshot()
+      : this.#computeAndWrite())
     if (outcome.kind !== 'committed') {
       const message = 'other requests kept these keys too busy, so nothing was changed: retry'
       throw notApplied(new AnnealError('conflict', message))
@@ -86,109 +107,168 @@ export class ComputedWrite {
     return this.#latest
   }
 
-  #locksFirst(turn: AttemptTurn): boolean {
-    const { clock } = this.#context
-    // The locks of a slow node would hold up all other clients.
-    if (substituteFor(this.#context, this.#call) !== null) return false
-    return this.#parts.some(({ isRead }) => isRead) && (turn === 'later' || !clock.isAgreed)
+  async #computeOnSnapshot(): Promise<CallOutcome> {
+    let found: Found | null = null
+    const readAll: ReadAll = async (passesLocks) => {
+      found = await this.#read(passesLocks)
+      return found && revisionsOf(this.#parts, found)
+    }
+    const attempt = snapshotAttempt(this.#atomic, this.#call, readAll)
+    const outcome = await (this.#mayLock
+      ? this.#atomic.untilNoConflict(this.#call, attempt)
+      : attempt('first'))
+    if (outcome.kind === 'committed') await this.#compute(found, this.#context.clock.now())
+    return outcome
+  }
+
+  async #computeAndWrite(): Promise<CallOutcome> {
+    if (!this.#mayLock) return conflict
+    return this.#atomic.inTurn(this.#call, (turn) =>
+      (turn === 'later' || !this.#context.clock.isAgreed) && !this.#isSlow
+        ? this.#lockAndRead()
+        : this.#readAndLock(turn)
+    )
+  }
+
+  get #mayLock(): boolean {
+    return this.#parts.length <= atomicKeysMax
+  }
+
+  /** A slow node does not read under its locks, because they would hold up all other clients. */
+  get #isSlow(): boolean {
+    return substituteFor(this.#context, this.#call) !== null
   }
 
   async #readAndLock(turn: AttemptTurn): Promise<CallOutcome> {
     const { clock } = this.#context
     const startedMs = clock.monotonic()
-    const draft = await this.#compute(null)
+    const draft = await this.#compute(await this.#read(false), clock.now())
     if (draft === null) return proven
-    const { found, nexts, nowMs, restsOnTime } = draft
-    const { request } = this.#call
-    if (nexts.every((next) => next === undefined)) {
-      const read = this.#parts.filter(({ isRead }) => isRead)
-      const revisions = read.map(({ index }) => found[index]?.revision)
-      return read.length === 0 ? proven : this.#atomic.secondPass(callOf(read, request), revisions)
+    const { found, nowMs, restsOnTime } = draft
+    if (!hasWrites(draft)) {
+      const read = this.#parts.filter(({ need }) => need !== 'nothing')
+      return secondPass(this.#atomic, { ...this.#call, parts: read }, revisionsOf(read, found))
     }
-    const parts = this.#parts.map((part) => partOf(part, draft))
-    const call = callOf(parts, request, restsOnTime)
-    const peer = isForwardable(draft) ? substituteFor(this.#context, call) : null
-    const forwarded = peer === null ? null : await forwardCall(this.#context, peer, call)
-    const outcome =
-      forwarded ??
-      (await this.#atomic.withLocks(call, turn, async (locks) => {
-        // Rule 15: this node's clock alone must not decide when a value expires.
-        const lagMs = locks.sinceMs - nowMs
-        const isOff =
-          lagMs < -clockSkewMsMax || lagMs > clock.monotonic() - startedMs + clockSkewMsMax
-        return restsOnTime && isOff ? conflict : this.#atomic.commit(call, locks)
-      }))
-    return outcome.kind === 'unmet' ? conflict : outcome
+    const forwarded = await this.#forwardIfSlow(draft)
+    if (forwarded !== null) return forwarded
+    const call = withParts(
+      this.#call,
+      this.#parts.map((part) => writeOf(part, draft))
+    )
+    using transaction = new Transaction(this.#atomic, { ...call, isTimed: restsOnTime })
+    const failure = await transaction.lock(turn)
+    if (failure !== null) return failure
+    // Rule 15: this node's clock alone must not decide when a value expires.
+    const lagMs = transaction.sinceMs - nowMs
+    const isOff = lagMs < -clockSkewMsMax || lagMs > clock.monotonic() - startedMs + clockSkewMsMax
+    if (restsOnTime && isOff) return conflict
+    // Rule 16.
+    const isUnchanged = ({ index, need }: ComputedPart, place: number) =>
+      need === 'nothing' || found[index]?.revision === transaction.revisions[place]
+    if (this.#parts.every(isUnchanged)) return await transaction.commit()
+    if (this.#isSlow) return conflict
+    const final = await this.#compute(await this.#read(true), nowMs)
+    if (final?.restsOnTime && !restsOnTime) return conflict
+    return await this.#stageAndCommit(transaction, final, draft.nexts)
   }
 
-  #lockAndRead(): Promise<CallOutcome> {
-    const call = this.#call
-    return this.#atomic.withLocks(call, 'later', async (locks) => {
-      const draft = await this.#compute(locks.sinceMs)
-      if (draft === null) return proven
-      const tokens = [locks.token, ...locks.tokens]
-      const stages = this.#parts.flatMap(({ key, index }, place) => {
-        const [next, token] = [draft.nexts[index], tokens[place]]
-        assert(token !== undefined, 'each key is locked')
-        return next === undefined ? [] : this.#atomic.step(call, key, stageCommand(token, next))
-      })
-      if (stages.length === 0) return this.#atomic.confirmReads(call, locks)
-      // Rule 14.
-      return (await Promise.all(stages)).every(holds) ? this.#atomic.commit(call, locks) : conflict
+  async #lockAndRead(): Promise<CallOutcome> {
+    using transaction = new Transaction(this.#atomic, { ...this.#call, isTimed: true })
+    const failure = await transaction.lock('later')
+    if (failure !== null) return failure
+    const draft = await this.#compute(await this.#read(true), transaction.sinceMs)
+    return await this.#stageAndCommit(transaction, draft, [])
+  }
+
+  /** Ends a transaction that has computed under its locks. `locked` has the values that the locks have so far. */
+  async #stageAndCommit(
+    transaction: Transaction,
+    draft: Draft | null,
+    locked: Computed['nexts']
+  ): Promise<CallOutcome> {
+    if (draft === null) return proven
+    if (!hasWrites(draft)) return transaction.confirmReads()
+    const stages = this.#parts.map(({ index }, place) => {
+      const next = draft.nexts[index]
+      return next === locked[index] || transaction.stage(place, next)
     })
+    // Rule 14.
+    return (await Promise.all(stages)).every(Boolean) ? transaction.commit() : conflict
   }
 
-  /** Reads the keys, and computes. `lockedAtMs` is null if the attempt holds no lock. Resolves with null if it lacks room. */
-  async #compute(lockedAtMs: number | null): Promise<Draft | null> {
-    const found = await this.#read(lockedAtMs !== null)
-    if ('neededBytes' in found) {
-      this.#latest = found
-      return null
-    }
+  /** Leaves the writes to a healthy node, on the condition that the keys are as they were read. Resolves with null if it has not. */
+  async #forwardIfSlow(draft: Draft): Promise<CallOutcome | null> {
+    const peer = substituteFor(this.#context, this.#call)
+    // A condition can say that a key is missing, but not that it has been missing all the time (rule 16).
+    if (peer === null || this.#computation.comparesRevisions || !isForwardable(draft)) return null
+    const parts = this.#parts.map((part) => {
+      const { value, revision } = draft.found[part.index] ?? unwrittenKey
+      const unchanged = value === null ? { ifNoneMatch: '*' } : { ifMatch: String(revision) }
+      return {
+        ...writeOf(part, draft),
+        conditions: part.need === 'nothing' ? undefined : unchanged
+      }
+    })
+    const outcome = await forwardCall(this.#context, peer, withParts(this.#call, parts))
+    return outcome?.kind === 'unmet' ? conflict : outcome
+  }
+
+  /** Resolves with null if the keys or the result lack room. */
+  async #compute(found: Found | null, atMs: number): Promise<Draft | null> {
+    if (found === null) return null
     // The proposers have decided that these values are alive, so the time is before their expiries.
     const nowMs = Math.min(
-      lockedAtMs ?? Math.floor(this.#context.clock.now()),
+      Math.floor(atMs),
       ...found.map(({ value }) => (value?.expiresAtMs || Infinity) - 1)
     )
-    try {
-      const computed = await this.#computation.compute(found, nowMs)
-      if ('neededBytes' in computed) {
-        this.#latest = computed
-        return null
-      }
-      this.#latest = { ...computed, found, nowMs }
-      return this.#latest
-    } catch (thrown) {
+    const computed = await this.#computation.compute(found, nowMs).catch((thrown) => {
       throw notApplied(thrown)
-    }
+    })
+    this.#latest = 'neededBytes' in computed ? computed : { ...computed, found, nowMs }
+    return 'neededBytes' in this.#latest ? null : this.#latest
   }
 
-  /** A proposer withholds a large value at first, and gets asked again if all values fit into the reserved memory. */
-  async #read(holdsLocks: boolean): Promise<ComputedKey[] | LackOfRoom> {
+  /**
+   * A proposer withholds a large value at first, and gets asked again if all values fit into the reserved memory. Resolves with
+   * null if they do not.
+   */
+  async #read(passesLocks: boolean): Promise<Found | null> {
     const { roomBytes, keys } = this.#computation
     const found = keys.map(() => unwrittenKey)
     const sizes = keys.map(() => 0)
-    let missing = this.#parts.filter(({ isRead }) => isRead)
+    // For 0.9.0 peers: their checks wait for every lock.
+    const mayCheck = !passesLocks || this.#context.cluster.featureLevel >= lockWaitsLevel
+    let missing = this.#parts.filter(({ need }) => need !== 'nothing')
     for (let bytes = 0; missing.length > 0; bytes = roomBytes) {
       const read = async (part: ComputedPart) => {
-        const reply = await this.#atomic.step(this.#call, part.key, reservedRead(bytes, holdsLocks))
-        const withheldBytes = withheldBytesOf(reply.result)
+        const isCheck = part.need === 'presence' && mayCheck
+        const command = isCheck ? presenceCommand(passesLocks) : reservedRead(bytes, passesLocks)
+        const reply = await runStep(this.#atomic, this.#call, part.key, command)
+        const withheldBytes = isCheck ? 0 : withheldBytesOf(reply.result)
         sizes[part.index] = withheldBytes || reply.result.length
         if (withheldBytes > 0) return [part]
-        found[part.index] = foundIn(reply)
+        found[part.index] = isCheck ? presenceIn(reply) : foundIn(reply)
         return []
       }
       missing = (await Promise.all(missing.map(read))).flat()
-      if (sum(sizes) > roomBytes) return { neededBytes: sum(sizes) }
+      if (sum(sizes) <= roomBytes) continue
+      this.#latest = { neededBytes: sum(sizes) }
+      return null
     }
     return found
   }
 }
 
-function callOf(parts: readonly KeyPart[], request: RequestRecord, isTimed = false): AtomicCall {
-  const [anchor] = parts
-  assert(anchor !== undefined, 'a computation has a key')
-  return { anchor, parts, identity: undefined, request, isTimed }
+function withParts(call: AtomicCall, parts: readonly KeyPart[]): AtomicCall {
+  return { ...call, anchor: parts[0] ?? call.anchor, parts }
+}
+
+function revisionsOf(parts: readonly ComputedPart[], found: Found): (bigint | undefined)[] {
+  return parts.map(({ index }) => found[index]?.revision)
+}
+
+function hasWrites({ nexts }: Computed): boolean {
+  return nexts.some((next) => next !== undefined)
 }
 
 function foundIn({ result, revision }: CommandReply): ComputedKey {
@@ -198,13 +278,15 @@ function foundIn({ result, revision }: CommandReply): ComputedKey {
   return { value: { bytes, contentType, meta, expiresAtMs }, revision }
 }
 
-/** Returns the write of a key, on the condition that the key is as it was read. */
-function partOf({ key, index, isRead }: ComputedPart, { found, nexts }: Draft): KeyPart {
-  const { value, revision } = found[index] ?? unwrittenKey
-  const unchanged = value === null ? { ifNoneMatch: '*' } : { ifMatch: String(revision) }
+function presenceIn(reply: CommandReply): ComputedKey {
+  const { expiresAtMs, revision } = reply
+  const value = { bytes: noBytes, contentType: '', meta: [], expiresAtMs }
+  return { value: holds(reply) ? value : null, revision }
+}
+
+function writeOf({ key, index }: ComputedPart, { nexts }: Draft): KeyPart {
   const next = nexts[index]
-  const write = next && { ...next, value: next.bytes, ttlMs: 0 }
-  return { key, conditions: isRead ? unchanged : undefined, write }
+  return { key, write: next && { ...next, value: next.bytes, ttlMs: 0 } }
 }
 
 /** A forwarded call is small, and has no metadata and no time of expiry. */

@@ -14,7 +14,13 @@ import type { PaxosContext } from '../paxos/paxos-context.ts'
 import { decodeDetails } from '../peers/failure-details.ts'
 import type { Body } from '../peers/requests.ts'
 import { ownRequest } from '../process/request-record.ts'
-import { type AtomicCall, type CallOutcome, hasWrites, type KeyPart } from './atomic-call.ts'
+import {
+  type AtomicCall,
+  type CallOutcome,
+  hasWrites,
+  type KeyPart,
+  requestOfStep
+} from './atomic-call.ts'
 
 type EncodedPart = Body<'transact'>['parts'][number]
 
@@ -34,9 +40,11 @@ export function substituteFor(context: PaxosContext, { anchor }: AtomicCall): st
 export async function forwardCall(
   context: PaxosContext,
   peer: string,
-  { anchor, parts, identity, request }: AtomicCall
+  call: AtomicCall
 ): Promise<CallOutcome | null> {
   const { peers, clock } = context
+  const { anchor, parts, identity } = call
+  const request = requestOfStep(call)
   const { leftMs } = request.deadline
   const encoded = parts.map(encodePart)
   const bytes = sumOf(encoded, ({ key, value }) => key.length + value.length)

@@ -1,14 +1,14 @@
 import { logIfBug } from '../../core/errors.ts'
-import { pause, withTimeLimit } from '../../core/waiting.ts'
+import { type Deadline, pause } from '../../core/waiting.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import type { StoredIntent } from '../../storage/versions/acceptance.ts'
 import type { ChangeFunction, Command, CommandReply } from '../paxos/command.ts'
-import type { CommandRouter, IntentWaits } from '../paxos/command-router.ts'
+import type { CommandRouter, IntentWaiter, IntentWaits } from '../paxos/command-router.ts'
 import type { PaxosContext } from '../paxos/paxos-context.ts'
 import { ownRequest } from '../process/request-record.ts'
 import { decodeIntent } from './intent-codec.ts'
-import type { OpenAttempts } from './open-attempts.ts'
+import { isYounger, type OpenAttempts } from './open-attempts.ts'
 import {
   askCommand,
   checkCommand,
@@ -16,14 +16,18 @@ import {
   noToken,
   releaseCommand,
   type Standing,
-  standingOf
+  standingOf,
+  waitingAttemptOf
 } from './steps.ts'
 
 /** A transaction by its name: its anchor, and the token of the lock on it. */
-interface Transaction {
+interface TransactionName {
   readonly anchor: ObjectKey
   readonly token: bigint
 }
+
+/** The commands that wait for one key, in their order, each with the end of its wait. */
+type Line = Map<IntentWaiter, Deadline>
 
 /** Most intents are released by their coordinator within this time, so a waiter asks about them only afterwards, and then this often. */
 const askEveryMs = 100
@@ -38,8 +42,8 @@ export class IntentResolver implements IntentWaits {
   readonly #context: PaxosContext
   readonly #commands: CommandRouter
   readonly #attempts: OpenAttempts
-  /** By the id of the key. All commands that wait for one key share one resolution, and go on in their order. */
-  readonly #waits = new Map<string, PromiseWithResolvers<void>>()
+  /** By the id of the key. All commands that wait for one key share one resolution. */
+  readonly #waits = new Map<string, Line>()
 
   constructor(context: PaxosContext, commands: CommandRouter, attempts: OpenAttempts) {
     this.#attempts = attempts
@@ -47,16 +51,15 @@ export class IntentResolver implements IntentWaits {
     this.#commands = commands
   }
 
-  async wait(key: ObjectKey, intent: StoredIntent, timeoutMs: number): Promise<void> {
+  wait(key: ObjectKey, intent: StoredIntent, waiter: IntentWaiter): void {
     const isFirst = !this.#waits.has(key.id)
-    const wait = this.#waits.getOrInsertComputed(key.id, () => Promise.withResolvers())
-    const isAwaited = () => this.#waits.get(key.id) === wait
-    if (isFirst) {
-      void this.#resolve(key, intent, isAwaited).then(() => {
-        if (isAwaited()) this.#wake(key)
-      })
-    }
-    await withTimeLimit(this.#context.deadlines, timeoutMs, wait.promise)
+    const line = this.#waits.getOrInsertComputed(key.id, () => new Map())
+    const endWait = () => resume(line, [waiter], 'goOn')
+    line.set(waiter, this.#context.deadlines.deadline(endWait, Math.max(0, waiter.timeoutMs)))
+    if (!isFirst) return
+    void this.#resolve(key, intent, line).then(() => {
+      if (this.#waits.get(key.id) === line) this.#wake(key)
+    })
   }
 
   noteCommand(key: ObjectKey, change: ChangeFunction): void {
@@ -68,7 +71,7 @@ export class IntentResolver implements IntentWaits {
    * Otherwise the anchor decides (rule 4). It never rejects, because whatever it leaves is resolved by a command or by the sweep.
    */
   async finish(
-    transaction: Transaction,
+    transaction: TransactionName,
     others: readonly Uint8Array[],
     committed: readonly bigint[] | null
   ): Promise<void> {
@@ -80,6 +83,13 @@ export class IntentResolver implements IntentWaits {
     }
   }
 
+  /** Discards the intents on the other keys of a transaction that will not commit. Like `finish`, it never rejects. */
+  async discard(transaction: TransactionName, others: readonly Uint8Array[]): Promise<void> {
+    await this.#release(transaction, others, null).catch((thrown) =>
+      logIfBug(this.#context.log, thrown)
+    )
+  }
+
   /** Frees an anchor whose lock may have arrived, although its attempt is closed. Any command resolves the intent that it meets. */
   async free(anchor: ObjectKey): Promise<void> {
     await this.#run(anchor, checkCommand(undefined)).catch((thrown) =>
@@ -88,8 +98,9 @@ export class IntentResolver implements IntentWaits {
   }
 
   /** Resolves when the intent has been released, when no command waits for it any more, or a moment after a failure. */
-  async #resolve(key: ObjectKey, stored: StoredIntent, isAwaited: () => boolean): Promise<void> {
+  async #resolve(key: ObjectKey, stored: StoredIntent, line: Line): Promise<void> {
     const { clock, timers, log } = this.#context
+    const isAwaited = () => this.#waits.get(key.id) === line
     const metMs = clock.monotonic()
     const ageMs = () => Math.max(clock.now() - stored.sinceMs, clock.monotonic() - metMs)
     try {
@@ -98,7 +109,8 @@ export class IntentResolver implements IntentWaits {
       if (ageMs() < askEveryMs) await pause(timers, askEveryMs)
       for (; isAwaited(); await pause(timers, askEveryMs)) {
         const state = await this.#attempts.stateOf(intent.attempt)
-        if (state === 'open' || !isAwaited()) continue
+        if (state === 'locking') endDeadlocks(line, intent.attempt)
+        if (state === 'open' || state === 'locking' || !isAwaited()) continue
         const isOld = ageMs() >= abandonedAfterMs
         let standing = await this.#ask(transaction, false)
         if (standing?.isPending && (state === 'closed' || isOld))
@@ -116,7 +128,7 @@ export class IntentResolver implements IntentWaits {
   }
 
   /** Resolves with null if the anchor does not know the transaction. It has then been aborted, or all its keys are released. */
-  async #ask({ anchor, token }: Transaction, aborts: boolean): Promise<Standing | null> {
+  async #ask({ anchor, token }: TransactionName, aborts: boolean): Promise<Standing | null> {
     return standingOf(await this.#run(anchor, askCommand(token, aborts)))
   }
 
@@ -125,7 +137,7 @@ export class IntentResolver implements IntentWaits {
    * false if another node has released it first.
    */
   async #release(
-    { anchor, token }: Transaction,
+    { anchor, token }: TransactionName,
     others: readonly Uint8Array[],
     committed: readonly bigint[] | null
   ): Promise<boolean> {
@@ -141,8 +153,32 @@ export class IntentResolver implements IntentWaits {
     return this.#commands.run(key, command, ownRequest(this.#context.clock, stepTimeoutMs))
   }
 
+  /** Locks go last, so that any other command waits for only one transaction. */
   #wake(key: ObjectKey): void {
-    this.#waits.get(key.id)?.resolve()
+    const line = this.#waits.get(key.id)
+    if (line === undefined) return
     this.#waits.delete(key.id)
+    const others = [...line.keys()].filter(({ command }) => !command.change.isLock)
+    resume(line, others, 'goOn')
+    resume(line, [...line.keys()], 'goOn')
+  }
+}
+
+/**
+ * The holder of a key still waits for another, which may be held by a transaction in this line. Each circle of such waits has a
+ * younger transaction that waits for an older one, so the younger ones give way. The oldest never does.
+ */
+function endDeadlocks(line: Line, holder: Uint8Array): void {
+  const younger = [...line.keys()].filter(({ command }) => {
+    const attempt = waitingAttemptOf(command)
+    return attempt !== null && isYounger(attempt, holder)
+  })
+  resume(line, younger, 'giveWay')
+}
+
+function resume(line: Line, waiters: readonly IntentWaiter[], verdict: 'goOn' | 'giveWay'): void {
+  for (const waiter of waiters) {
+    line.get(waiter)?.cancel()
+    if (line.delete(waiter)) waiter.resume(verdict)
   }
 }

@@ -45,11 +45,14 @@ export type LockKind = (typeof lockKinds)[number]
 const always = () => true
 /** No lock has this token. */
 export const noToken = 0n
+/** The conditions of a check for a value, and a further byte. */
+const presenceUnderLock = argumentOf({ ifMatch: '*' }).uint8(1).finish()
 
 /** Says whether the conditions hold. The reply has the key's revision. */
 const check: ChangeFunction = {
   name: 'atomic check',
   isReadOnly: true,
+  passes: (_intent, argument) => equalBytes(argument, presenceUnderLock),
   apply: (current, argument) => ({
     result: Buffer.of(Number(unmetConditionIn(new ByteReader(argument), current) === null))
   })
@@ -84,7 +87,7 @@ const lock: ChangeFunction = {
     const next = wanted.next && { ...wanted.next, expiresAtMs }
     const transaction = isAnchor ? token : wanted.transaction
     const intent = encodeIntent({ ...wanted, transaction, token, next })
-    return { intent, result: tokenResult(token, nowMs), restsOnTime }
+    return { intent, result: tokenResult(token, nowMs), restsOnTime, addsNoValue: !next }
   }
 }
 
@@ -186,6 +189,13 @@ export function checkCommand(conditions: Conditions | undefined): Command {
   return { change: check, argument: argumentOf(conditions).finish() }
 }
 
+/** Its reply `holds` if the key has a value. With `passesLock`, it does not wait for an intent. */
+export function presenceCommand(passesLock: boolean): Command {
+  return passesLock
+    ? { change: check, argument: presenceUnderLock }
+    : checkCommand({ ifMatch: '*' })
+}
+
 export function holds({ result }: CommandReply): boolean {
   return result[0] === 1
 }
@@ -204,6 +214,12 @@ export function lockCommand(
     encodeIntent({ ...wanted, token: noToken, committed: null })
   ]
   return { change: lock, argument: Buffer.concat(parts) }
+}
+
+/** Returns the attempt of a lock that waits while its transaction holds other keys. Returns null for any other command. */
+export function waitingAttemptOf({ change, argument }: Command): Uint8Array | null {
+  const isInLine = change === lock && lockKinds[argument[0] ?? 0] === 'inLine'
+  return isInLine ? new ByteReader(argument, 1).lengthPrefixed() : null
 }
 
 /** Returns the token of the lock, or why the key at this place was not locked. */

@@ -211,7 +211,8 @@ function atomicHandlersOf({
   return {
     askAttempt: ({ attempt }) => ({
       kind: 'attemptState',
-      isOpen: atomic.attempts.isOpen(attempt)
+      isOpen: atomic.attempts.ownStateOf(attempt) !== 'closed',
+      isLocking: atomic.attempts.ownStateOf(attempt) === 'locking'
     }),
     transact(request) {
       if (!lifecycle.isReady) throw notReady('this node is starting or stopping')

@@ -3,7 +3,7 @@
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import type { ConsistentBucketsApi, RedisApi } from '../api/redis-api.ts'
-import { ComputedWrite } from '../atomic/computed-write.ts'
+import { ComputedWrites } from '../atomic/computed-writes.ts'
 import { changeBucket, flushBuckets } from '../data/change-bucket.ts'
 import { lackingIn } from '../status/assess/replicas.ts'
 import type { Node } from './node.ts'
@@ -31,6 +31,7 @@ export function redisApiOf(node: Node): RedisApi {
 function consistentBucketsOf(node: Node): ConsistentBucketsApi {
   const { cluster, config, data, overview, requests } = node
   const { commands, listings, quotas, tenants } = requests
+  const computedWrites = new ComputedWrites(node.atomic)
   const listingMs = config.http.defaultTimeoutMs
   return {
     typeOf: (bucket) => cluster.propertiesOf(bucket).type,
@@ -41,7 +42,7 @@ function consistentBucketsOf(node: Node): ConsistentBucketsApi {
     run: (bucket, key, command, request) =>
       commands.run(keyOf(data.checkBucket(bucket), key), command, request),
     compute: (bucket, computation, request) =>
-      new ComputedWrite(node.atomic, data.checkBucket(bucket), computation, request).run(),
+      computedWrites.run(data.checkBucket(bucket), computation, request),
     async listKeys(bucket, { prefix, after, limit, trace }) {
       const whole = keysWithPrefix(data.checkBucket(bucket), prefix)
       const isFirstPage = after === null || after.compare(whole.start) < 0

@@ -100,7 +100,7 @@ export class Acceptor {
 
   /** Stores a version, unless its ballot is below the promise. A replica that does not vote stores it too, as it would from repair. */
   async accept(
-    { bucket, key: name, object, checksum, starts, wasLocked }: Body<'accept'>,
+    { bucket, key: name, object, checksum, starts, wasLocked, addsNoValue }: Body<'accept'>,
     sender: string
   ): Promise<Body<'vote'>> {
     const { store, local, ballots, writesRefused } = this.#parts
@@ -112,7 +112,11 @@ export class Acceptor {
     checkInput(acceptance !== undefined, 'a proposed version has no ballot')
     // A read may need the write-back, so a nearly full disk uses its reserve for it.
     const refusal = writesRefused(
-      tombstone ? 'delete' : wasLocked || isWrittenBack(acceptance) ? 'move' : 'value'
+      tombstone || addsNoValue
+        ? 'delete'
+        : wasLocked || isWrittenBack(acceptance)
+          ? 'move'
+          : 'value'
     )
     if (refusal !== null) throw refusal
     return store.withRows(key, needsToReceive(versions), async () => {

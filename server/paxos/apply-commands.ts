@@ -56,6 +56,8 @@ export interface AppliedCommands {
   readonly hasChanged: boolean
   /** Whether a command has set an expiry, has evicted receipts for their age, or was refused for the time in its id. */
   readonly restsOnTime: boolean
+  /** Whether a command has stored a value, in the key or in a new intent. */
+  readonly addsValue: boolean
   /** The number of revisions that were used. */
   readonly writes: number
   /** One for each command that was applied. The round may have had no time for the last ones. */
@@ -79,9 +81,9 @@ export async function applyCommands(
     results.push(await key.apply(command))
     if (clock.monotonic() >= untilMs) break
   }
-  const { state, writes, receipts, restsOnTime } = key
+  const { state, writes, receipts, restsOnTime, addsValue } = key
   const hasChanged = writes > 0 || results.some(({ hasWritten }) => hasWritten)
-  return { state, receipts: receipts.encode(), hasChanged, restsOnTime, writes, results }
+  return { state, receipts: receipts.encode(), hasChanged, restsOnTime, addsValue, writes, results }
 }
 
 /** A key while the commands of a round are applied to it. */
@@ -90,6 +92,7 @@ class ChangingKey {
   /** The number of revisions that were used. */
   writes = 0
   restsOnTime = false
+  addsValue = false
   readonly receipts: Receipts
   readonly #round: KeyCommands
   readonly #nowMs: number
@@ -141,9 +144,11 @@ class ChangingKey {
     const evicts = change === evictReceipts.change && this.receipts.evictOld()
     const hasWritten = next !== undefined || intent !== undefined || isRepeat || evicts
     // A key must not stay locked for lack of room, or because this node has a lower limit than the one that took the value.
-    if (held !== undefined && hasWritten) checkRoom(this.#round, 'move')
-    else if (intent) checkRoom(this.#round, 'value')
+    const locksValue = held === undefined && Boolean(intent) && !effect.addsNoValue
+    if (held !== undefined && hasWritten) checkRoom(this.#round, next ? 'move' : 'delete')
+    else if (intent) checkRoom(this.#round, locksValue ? 'value' : 'delete')
     else if (hasWritten) checkWrite(this.#round, evicts ? value : (next ?? null))
+    this.addsValue ||= Boolean(next) || locksValue || evicts
     if (intent !== undefined) this.#setIntent(intent)
     if (next !== undefined) this.#write(next)
     // A key that was never written gets a tombstone without a revision, which carries the receipt or the intent.

@@ -58,10 +58,17 @@ interface RoutedCommand {
  */
 type AttemptOutcome = CommandOutcome | 'passed' | 'late' | 'lost' | 'interrupted'
 
+/** A command that waits for an intent. */
+export interface IntentWaiter {
+  readonly command: Command
+  readonly timeoutMs: number
+  /** Called once: when the key may be free, after the timeout, or when a lock must give way to end a deadlock. */
+  resume(verdict: 'goOn' | 'giveWay'): void
+}
+
 /** What the router needs of the layer of atomic writes, which alone can resolve an intent. */
 export interface IntentWaits {
-  /** Resolves when the key may be free, or after the timeout. Never rejects. */
-  wait(key: ObjectKey, intent: StoredIntent, timeoutMs: number): Promise<void>
+  wait(key: ObjectKey, intent: StoredIntent, waiter: IntentWaiter): void
   /** Called when a command that may pass an intent is queued on this node, and again when it has run. */
   noteCommand(key: ObjectKey, change: ChangeFunction): void
 }
@@ -221,35 +228,37 @@ export class CommandRouter {
     })
   }
 
-  /** Proposes a command on this node. If the key has an intent, the command waits in line until that is resolved. */
+  /** Proposes a command on this node. If the key has an intent, the command waits in line until that is resolved, or until `untilMs`. */
   async #propose(
     key: ObjectKey,
     command: Command,
     deadlineMs: number,
-    trace?: Trace
+    trace?: Trace,
+    untilMs = waitEndMs(command, this.#context.clock.monotonic(), deadlineMs)
   ): Promise<CommandOutcome> {
     const { clock, partitionOf } = this.#context
+    const { intents } = this
     const { change } = command
-    let untilMs = deadlineMs
-    if (change.isLock) untilMs -= (deadlineMs - clock.monotonic()) * (1 - lockWaitShare)
-    for (;;) {
-      const submitted = this.proposer.submit(key, command, deadlineMs, trace)
-      // The waiting commands are queued right behind a release, so that no later command overtakes them.
-      if (change.passes) this.intents?.noteCommand(key, change)
-      const outcome = await submitted
-      if (!(outcome instanceof KeyLockedError) || this.intents === null) {
-        if (change.passes) this.intents?.noteCommand(key, change)
-        return outcome
-      }
-      const sinceMs = clock.monotonic()
-      await this.intents.wait(key, outcome.intent, untilMs - sinceMs)
-      noteWait(trace, 'an atomic write that had locked the key', clock.monotonic() - sinceMs)
-      if (clock.monotonic() + pauseMs >= untilMs) {
-        if (!change.isLock) return outcome
-        return notApplied(new AnnealError('conflict', 'other atomic writes kept the key locked'))
-      }
-      if (!this.proposer.proposes(partitionOf(key))) return 'declined'
+    const submitted = this.proposer.submit(key, command, deadlineMs, trace)
+    // The waiting commands share the round of a release, so that no later command overtakes them.
+    if (change.passes) intents?.noteCommand(key, change)
+    const outcome = await submitted
+    if (!(outcome instanceof KeyLockedError) || intents === null) {
+      if (change.passes) intents?.noteCommand(key, change)
+      return outcome
     }
+    const sinceMs = clock.monotonic()
+    const { promise, resolve } = Promise.withResolvers<CommandOutcome>()
+    const resume: IntentWaiter['resume'] = (verdict) => {
+      noteWait(trace, 'an atomic write that had locked the key', clock.monotonic() - sinceMs)
+      if (verdict === 'giveWay' || clock.monotonic() + pauseMs >= untilMs) {
+        const conflict = new AnnealError('conflict', 'other atomic writes kept the key locked')
+        resolve(change.isLock ? notApplied(conflict) : outcome)
+      } else if (!this.proposer.proposes(partitionOf(key))) resolve('declined')
+      else resolve(this.#propose(key, command, deadlineMs, trace, untilMs))
+    }
+    intents.wait(key, outcome.intent, { command, timeoutMs: untilMs - sinceMs, resume })
+    return promise
   }
 
   #newIdentity(timeMs: number): CommandIdentity {
@@ -370,6 +379,10 @@ export class CommandRouter {
     if (outcome === outOfReach) noteWait(trace, proposer, clock.monotonic() - givenMs)
     return outcome === outOfReach ? 'lost' : outcome
   }
+}
+
+function waitEndMs({ change }: Command, nowMs: number, deadlineMs: number): number {
+  return change.isLock ? nowMs + (deadlineMs - nowMs) * lockWaitShare : deadlineMs
 }
 
 function isHarmlessTwice({ isReadOnly, isIdempotent }: ChangeFunction): boolean {

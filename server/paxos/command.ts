@@ -37,6 +37,8 @@ export interface Effect {
   readonly result?: Uint8Array
   /** The function has compared an expiry with the time. It need not say so if `next` has an expiry. */
   readonly restsOnTime?: boolean
+  /** The new intent has no value, so a nearly full disk takes it like a delete. */
+  readonly addsNoValue?: boolean
 }
 
 /**

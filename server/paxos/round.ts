@@ -196,6 +196,7 @@ async function accept(
   const version = versionOf(applied.state, dot, term.ballot, applied.receipts)
   const object = encodeObject([version], 'whole')
   const checksum = checksumOfLarge(object)
+  const addsNoValue = applied.hasChanged && !applied.addsValue
   const objectBytes = isLargeValue(version) ? null : object
   const next = { versions: [version], localActor: null, objectBytes }
   store.mutate(round.key, () => ({ next, result: null }))
@@ -208,7 +209,16 @@ async function accept(
   let votes: VoteTally | null = null
   try {
     votes = await askReplicas(round, {
-      body: (starts) => ({ kind: 'accept', bucket, key, starts, object, checksum, wasLocked }),
+      body: (starts) => ({
+        kind: 'accept',
+        bucket,
+        key,
+        starts,
+        object,
+        checksum,
+        wasLocked,
+        addsNoValue
+      }),
       ownVote: synced,
       isWanted: term.hasVote
     })

@@ -2,7 +2,7 @@
 
 import { noBytes } from '../../../core/bytes.ts'
 import { sumOf } from '../../../core/lists.ts'
-import { type Computation, unwrittenKey } from '../../atomic/computation.ts'
+import { type Computation, type KeyNeed, unwrittenKey } from '../../atomic/computation.ts'
 import { quotaExceeded } from '../../data/quotas.ts'
 import type { Effect } from '../../paxos/command.ts'
 import { storedKeyOf } from '../databases.ts'
@@ -29,20 +29,31 @@ export type ComputationOptions = Omit<CommandListOptions, 'watchedRevision' | 'r
   readonly replyBytesMax: number
 }
 
-/** Runs the commands of each key. The replies are in the order of `parts`. */
+/** Runs the commands of each key. The replies are in the order of `parts`. Only parts that read may name a key twice. */
 export function transactionOf(
   parts: readonly CommandsOnKeys[],
   options: ComputationOptions
 ): Computation {
+  const byKey = Map.groupBy(parts, ({ key }) => key)
+  const names = [...byKey.keys()]
   return {
-    keys: parts.map((part) => ({ name: storedKeyOf(part.key), isRead: needsValue(part) })),
+    keys: [...byKey].map(([key, same]) => ({
+      name: storedKeyOf(key),
+      need: needOf(same, options)
+    })),
     isReadOnly: parts.every(({ commands }) => commands.every(isReadOnlyCommand)),
+    comparesRevisions: parts.some(({ watchedRevision }) => watchedRevision !== undefined),
     roomBytes: options.replyBytesMax,
     async compute(found, nowMs) {
       const effects: Effect[] = []
-      for (const [i, { commands, watchedRevision }] of parts.entries()) {
+      for (const { key, commands, watchedRevision } of parts) {
         const own = { ...options, watchedRevision }
-        const effect = await runListHere(commands, own, found[i] ?? unwrittenKey, nowMs)
+        const effect = await runListHere(
+          commands,
+          own,
+          found[names.indexOf(key)] ?? unwrittenKey,
+          nowMs
+        )
         // The watched key has changed.
         if (effect.result === undefined) return { nexts: [], result: noBytes, restsOnTime: false }
         effects.push(effect)
@@ -59,10 +70,27 @@ export function transactionOf(
   }
 }
 
-/** A plain SET replaces any value. So an MSET reads nothing, and no other write makes it start again. */
-function needsValue({ commands, watchedRevision }: CommandsOnKeys): boolean {
-  const isPlainSet = (words: readonly string[]) => words[0] === 'set' && words.length === 3
-  return watchedRevision !== undefined || !commands.every(isPlainSet)
+/** The commands after a SET or a DEL do not depend on the earlier value. */
+function needOf(parts: readonly CommandsOnKeys[], options: ComputationOptions): KeyNeed {
+  const first = parts.flatMap(({ commands }) => commands).find(([name]) => name !== 'exists')
+  if (first === undefined || isDelete(first)) return 'presence'
+  const value = unconditionalValueOf(first)
+  if (value === undefined || value.length > options.valueBytesMax) return 'value'
+  const [{ commands, watchedRevision } = {}] = parts
+  return commands?.[0] === first && watchedRevision === undefined ? 'nothing' : 'presence'
+}
+
+export function isDelete([name]: readonly string[]): boolean {
+  return name === 'del' || name === 'unlink'
+}
+
+/** Returns the value of a SET that has no condition and no invalid expiry, and does not return the earlier value. */
+function unconditionalValueOf([name, , ...args]: readonly string[]): string | undefined {
+  const isTime = (word = '') => /^[1-9]\d{0,12}$/.test(word)
+  if (name === 'setex' || name === 'psetex') return isTime(args[0]) ? args[1] : undefined
+  const [value, unit = '', time] = args
+  const hasExpiry = args.length === 3 && /^[ep]x(at)?$/i.test(unit) && isTime(time)
+  return name === 'set' && (args.length === 1 || hasExpiry) ? value : undefined
 }
 
 /** Moves a value to another key, with its expiry and its metadata. */
@@ -70,10 +98,11 @@ export function renameOf(from: string, to: string, options: ComputationOptions):
   const { protocol, reachedQuota, replyBytesMax } = options
   return {
     keys: [
-      { name: storedKeyOf(from), isRead: true },
-      { name: storedKeyOf(to), isRead: false }
+      { name: storedKeyOf(from), need: 'value' },
+      { name: storedKeyOf(to), need: 'nothing' }
     ],
     isReadOnly: false,
+    comparesRevisions: false,
     roomBytes: replyBytesMax,
     async compute([{ value } = unwrittenKey]) {
       if (value !== null && reachedQuota) throw quotaExceeded('this database', reachedQuota)

@@ -1,5 +1,6 @@
 import { assert } from '../../../core/assert.ts'
 import { AnnealError, notReady } from '../../../core/errors.ts'
+import { atomicKeysMax } from '../../../core/limits.ts'
 import { sumOf } from '../../../core/lists.ts'
 import type { Computed, LackOfRoom } from '../../atomic/computation.ts'
 import { bucketOf } from '../../cluster/buckets/database-buckets.ts'
@@ -21,6 +22,7 @@ import type { RedisLimits } from '../limits.ts'
 import { EncodedReply, type Protocol } from '../reply.ts'
 import type { ScriptSender } from '../scripts/script-job.ts'
 import type { Session } from '../session.ts'
+import { joinReads } from './joined-reads.ts'
 import type { ReplyQueue, ReplySlot } from './reply-queue.ts'
 import { bytesOfWords } from './request-parser.ts'
 
@@ -57,6 +59,8 @@ interface Job {
   /** Null if the work has no script. */
   readonly sender: ScriptSender | null
   readonly bytes: number
+  /** See `joinReads`. It falls when a shared snapshot fails. */
+  sharedKeysMax: number
 }
 
 /** The unfinished jobs of one key, in order. */
@@ -67,10 +71,11 @@ interface Queue {
   jobsMax: number
 }
 
-/** The first jobs of a queue, which run in one round, or one job that is the first of several queues. */
+/** The first jobs of a queue, which run in one round; one job that is the first of several queues; or reads that share a snapshot. */
 interface List {
   readonly first: Job
   readonly jobs: readonly Job[]
+  readonly queues: readonly Queue[]
   readonly bytes: number
   readonly replyBytesMax: number
   /** The sender of its scripts, or null if it has none. */
@@ -131,14 +136,17 @@ export class KeyQueues {
       return this.#queues.getOrInsertComputed(id, () => ({ id, jobs: [], jobsMax: listJobsMax }))
     })
     const commands = commandsOf(work)
+    const sender = commands.some(isScript) ? session.scriptSender : null
+    const isWatched = work.parts.some(({ watchedRevision }) => watchedRevision !== undefined)
     const job: Job = {
       outcome: Promise.withResolvers(),
       work,
       queues,
       slot,
       protocol: session.protocol,
-      sender: commands.some(isScript) ? session.scriptSender : null,
-      bytes: sumOf(commands, bytesOfWords)
+      sender,
+      bytes: sumOf(commands, bytesOfWords),
+      sharedKeysMax: work.isReadOnly && sender === null && !isWatched ? runningKeysMax : 0
     }
     for (const queue of queues) if (queue.jobs.push(job) === 1) this.#ready.add(queue)
     this.length += queues.length
@@ -187,7 +195,7 @@ export class KeyQueues {
       const list = nextListOf(queue)
       this.#ready.delete(queue)
       if (list === null) continue
-      for (const other of list.first.queues) this.#ready.delete(other)
+      for (const other of list.queues) this.#ready.delete(other)
       if (list.sender !== null) {
         if (scriptLists >= this.#scriptWindow) {
           this.#waitingForScripts.push(queue)
@@ -273,8 +281,15 @@ export class KeyQueues {
       return 200
     } catch (thrown) {
       const error = AnnealError.from(thrown)
-      this.#fail(list, error)
-      return error.status
+      if (!isSharedSnapshot(list)) {
+        this.#fail(list, error)
+        return error.status
+      }
+      // A snapshot of many keys cannot take locks, and the replies of many reads may exceed a limit that each of them keeps.
+      const sharedKeysMax = keyCountOf(list) > atomicKeysMax ? atomicKeysMax : 0
+      for (const job of list.jobs) job.sharedKeysMax = sharedKeysMax
+      for (const queue of list.first.queues) this.#ready.add(queue)
+      return 200
     }
   }
 
@@ -298,7 +313,12 @@ export class KeyQueues {
       return databases.run(session, database, part.key, listCommand(commands, options), ticket)
     }
     const computation =
-      kind === 'rename' ? renameOf(part.key, other.key, options) : transactionOf(parts, options)
+      kind === 'rename'
+        ? renameOf(part.key, other.key, options)
+        : transactionOf(
+            list.jobs.flatMap(({ work }) => work.parts),
+            options
+          )
     return databases.compute(session, database, computation, ticket)
   }
 
@@ -322,7 +342,13 @@ export class KeyQueues {
   /** Resolves the jobs that have a reply. A list may have stopped early, and its other jobs then stay in the queue. */
   #answer({ first, jobs }: List, encoded: readonly Buffer[] | null): void {
     const replies = encoded?.map((bytes) => new EncodedReply(bytes)) ?? null
-    if (replies === null || first.work.kind !== 'command') this.#resolve(first, replies)
+    if (replies === null) this.#resolve(first, null)
+    else if (first.work.kind !== 'command')
+      for (const job of jobs)
+        this.#resolve(
+          job,
+          jobs.length === 1 ? replies : replies.splice(0, commandsOf(job.work).length)
+        )
     else {
       for (const [i, job] of jobs.slice(0, replies.length).entries())
         this.#resolve(job, replies.slice(i, i + 1))
@@ -346,11 +372,11 @@ export class KeyQueues {
    * Rejects the jobs of a list, and also the later jobs of its keys. Otherwise a command whose outcome is unknown could
    * take effect after them.
    */
-  #fail({ first, jobs, sender }: List, error: AnnealError): void {
+  #fail({ queues, jobs, sender }: List, error: AnnealError): void {
     if (sender !== null) this.#scriptWindow = 1
     const message = `an earlier command on this key has failed (${error.code}), so this one was not sent; retry`
     const skipped = notReady(message, { applied: false })
-    for (const job of new Set(first.queues.flatMap((queue) => queue.jobs))) {
+    for (const job of new Set(queues.flatMap((queue) => queue.jobs))) {
       this.#remove(job)
       job.outcome.reject(jobs.includes(job) ? error : skipped)
     }
@@ -371,13 +397,18 @@ export class KeyQueues {
 }
 
 /**
- * Returns the first jobs of a queue that can share a round. A transaction or a rename always runs by itself. Returns null if
+ * Returns the first jobs of a queue that can share a round. A transaction or a rename runs by itself, unless it only reads. Returns null if
  * it waits for earlier work on another of its keys.
  */
 function nextListOf(queue: Queue): List | null {
   const [first] = queue.jobs
   assert(first !== undefined, 'a queue has a job')
   if (first.queues.some(({ jobs }) => jobs[0] !== first)) return null
+  if (first.queues.length > 1) {
+    const joined = joinReads<Job, Queue>(first, { jobsMax: listJobsMax, bytesMax: batchBytesMax })
+    const replyBytesMax = smallReplyBytes * joined.queues.length
+    return { first, ...joined, replyBytesMax, sender: first.sender }
+  }
   const jobs: Job[] = []
   let bytes = 0
   let sender = first.sender
@@ -391,15 +422,19 @@ function nextListOf(queue: Queue): List | null {
     bytes += job.bytes
     if (jobs.length >= queue.jobsMax) break
   }
-  return { first, jobs, bytes, replyBytesMax: smallReplyBytes * first.queues.length, sender }
+  return { first, jobs, queues: first.queues, bytes, replyBytesMax: smallReplyBytes, sender }
+}
+
+function isSharedSnapshot({ jobs, queues }: List): boolean {
+  return jobs.length > 1 && queues.length > 1
 }
 
 function commandsOf({ parts }: KeyWork): (readonly string[])[] {
   return parts.flatMap(({ commands }) => commands)
 }
 
-function keyCountOf({ first }: List): number {
-  return first.queues.length
+function keyCountOf({ queues }: List): number {
+  return queues.length
 }
 
 function isReadOnlyList({ jobs }: List): boolean {

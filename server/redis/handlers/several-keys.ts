@@ -129,16 +129,21 @@ async function allReplies(
 function counting(name: string, role: 'read' | 'write'): Handler {
   const run: Handler['run'] = async (call, keys) => {
     const byKey = [...Map.groupBy(keys, (key) => key)]
-    const replies = await allReplies(
-      byKey.map(([key, same]) => call.onKey(key, [name, ...same])),
-      role
-    )
+    const replies =
+      role === 'write' && isOneUnit(call, byKey.length)
+        ? await runUnit(call, {
+            kind: 'transaction',
+            parts: byKey.map(([key, same]) => ({ key, commands: [[name, ...same]] })),
+            isReadOnly: false
+          })
+        : await allReplies(
+            byKey.map(([key, same]) => call.onKey(key, [name, ...same])),
+            role
+          )
     return replies.find(({ isError }) => isError) ?? sumOf(replies, (reply) => Number(reply.line))
   }
-  return onKeys(name, -2, run, {
-    role,
-    note: 'Outside a transaction, it treats each key on its own.'
-  })
+  const when = role === 'write' ? `With more than ${atomicKeysMax} keys` : 'Outside a transaction'
+  return onKeys(name, -2, run, { role, note: `${when}, it treats each key on its own.` })
 }
 
 /** Returns the last value of each key. */

@@ -3,6 +3,7 @@
 import { checkInput } from '../../../core/errors.ts'
 import { atomicKeysMax } from '../../../core/limits.ts'
 import { readRevision } from '../commands/command-list.ts'
+import { isDelete } from '../commands/computations.ts'
 import { fail } from '../commands/key-command.ts'
 import type { KeyReplies, KeyWork } from '../connection/key-queues.ts'
 import { bytesOfWords } from '../connection/request-parser.ts'
@@ -62,7 +63,7 @@ export function transactionHandlers(find: FindHandler): Handler[] {
       return ok
     }),
     define('exec', 1, (call) => execute(call, find), {
-      note: `A transaction with more than ${atomicKeysMax} keys, or with keys of several databases, [is refused](#atomicity) by default, and always after WATCH.`
+      note: `A transaction with more than ${atomicKeysMax} keys, or with keys of several databases, [is refused](#atomicity) by default, and always after WATCH. One that only deletes more than ${atomicKeysMax} keys treats each on its own.`
     }),
     define('discard', 1, ({ session }) => {
       if (session.transaction === null) fail('DISCARD without MULTI')
@@ -164,7 +165,7 @@ async function execute(call: CommandCall, find: FindHandler): Promise<HandlerRep
   try {
     if (obstacle !== null && watched !== null)
       refuseCommand('exec', `${obstacle}, so it would not be atomic: split it`)
-    if (obstacle !== null) admitBatch(call, 'exec', obstacle)
+    if (obstacle !== null && !isLargeDelete(keys)) admitBatch(call, 'exec', obstacle)
     hasRun = watched === null
     if (obstacle !== null) await runAsBatch(call, keys)
     else hasRun = await runAtomically(call, keys)
@@ -231,6 +232,13 @@ function obstacleToAtomicity(keys: readonly HeldKey[]): string | null {
   if (keys.length > atomicKeysMax) return `the transaction has more than ${atomicKeysMax} keys`
   const isOneDatabase = keys.every(({ database }) => database === keys[0]?.database)
   return isOneDatabase ? null : 'the transaction has keys of several databases'
+}
+
+/** Such a transaction goes key by key, as a DEL of the same keys does. A cache whose invalidation was refused would serve old values. */
+function isLargeDelete(keys: readonly HeldKey[]): boolean {
+  const onlyDeletes = ({ work }: HeldCommand) =>
+    work.parts.every(({ commands }) => commands.every(isDelete))
+  return keys.length > atomicKeysMax && keys.every(({ held }) => held.every(onlyDeletes))
 }
 
 /** Counts a command that cannot be atomic, if the settings let it run as a batch. Errors: ReplyError. */

@@ -90,7 +90,8 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       key: bytes,
       starts: bytes,
       object: bytes,
-      wasLocked: bool
+      wasLocked: bool,
+      addsNoValue: bool
     },
     plain
   ),
@@ -443,7 +444,7 @@ const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   ),
   fc.record({ kind: kind('notify'), paths: fc.array(bytes, { maxLength: 4 }) }, plain),
   fc.record({ kind: kind('askAttempt'), attempt: bytes }, plain),
-  fc.record({ kind: kind('attemptState'), isOpen: bool }, plain),
+  fc.record({ kind: kind('attemptState'), isOpen: bool, isLocking: bool }, plain),
   fc.record(
     {
       kind: kind('transact'),

@@ -3,7 +3,7 @@ import type { PeerHandlers } from '../../../server/node/peer-handlers.ts'
 import type { Peers } from '../../../server/peers/peers.ts'
 import type { methods, requestTable } from '../../../server/peers/requests.ts'
 
-const attemptState = { kind: 'attemptState', isOpen: true } as const
+const attemptState = { kind: 'attemptState', isOpen: true, isLocking: false } as const
 
 export const handlers: Partial<PeerHandlers> = {
   askAttempt: () => attemptState,

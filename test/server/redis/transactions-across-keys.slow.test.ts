@@ -103,6 +103,58 @@ test('after WATCH, a transaction on other keys runs only if the watched key is u
   assert.equal((await send('WATCH guard', ...multi('INCR x', 'INCR y'))).at(-1), '*2 :1 :1')
 })
 
+test('reads of one connection that share a key have their own replies, and never go back', async (t) => {
+  const [send, other] = [await client(t, 1), await client(t, 2)]
+  const users = range(70)
+  await send('SET common 0', 'HSET wrong a b', ...users.map((i) => `SET user${i} ${i}`))
+  const reads = users.flatMap((i) => [`MGET common user${i} wrong`, 'GET common'])
+  const check = async () => {
+    const replies = await send(...reads)
+    const shown = replies.map((reply) => Number(reply.replace('*3 ', '').split(' ')[0]))
+    assert.deepEqual(
+      shown,
+      shown.toSorted((a, b) => a - b)
+    )
+    for (const i of users) assert.match(replies[2 * i], new RegExp(`^\\*3 \\d+ ${i} \\S+$`))
+  }
+  const rounds = async () => {
+    const texts = cluster.urls.map(async (url) => (await fetch(`${url}/metrics`)).text())
+    const counts = (await Promise.all(texts)).map((text) =>
+      /^anneal_consistent_rounds_total (\d+)/m.exec(text)
+    )
+    return counts.reduce((sum, match) => sum + Number(match[1]), 0)
+  }
+  const before = await rounds()
+  await check()
+  const used = (await rounds()) - before
+  assert.ok(used < 3 * users.length, `one after the other, they take seven rounds each: ${used}`)
+  let isDone = false
+  const writing = (async () => {
+    while (!isDone) await other('INCR common')
+  })()
+  await check().finally(() => {
+    isDone = true
+  })
+  await writing
+})
+
+test('a DEL of two keys leaves both or neither beside an MSET', async (t) => {
+  const [send, other] = [await client(t, 1), await client(t, 2)]
+  for (const _ of range(20)) {
+    const [, [deleted]] = await Promise.all([send('MSET s 1 u 1'), other('DEL s u s')])
+    assert.match(`${deleted} ${await send('EXISTS s u')}`, /^:[02] :[02]$/)
+  }
+})
+
+test('a transaction that only deletes may have any number of keys, unless one is watched', async (t) => {
+  const send = await client(t, 1)
+  const keys = range(atomicKeysMax + 1).map((i) => `page${i}`)
+  const deletes = multi(...keys.map((key) => `UNLINK ${key}`))
+  await send(...keys.map((key) => `SET ${key} 1`))
+  assert.match((await send('WATCH page0', ...deletes)).at(-1), /^-ERR .*would not be atomic/)
+  assert.equal((await send(...deletes)).at(-1), `*${keys.length}${' :1'.repeat(keys.length)}`)
+})
+
 test('what cannot be atomic is refused by default, and changes nothing', async (t) => {
   const send = await client(t, 1)
   const tooMany = pairs('k', atomicKeysMax + 1)

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { AnnealError } from '../../../core/errors.ts'
 import { inspectKey } from '../../../server/admin/key-inspection.ts'
 import { changeBucket, dropBucket } from '../../../server/data/change-bucket.ts'
-import type { Command } from '../../../server/paxos/command.ts'
+import { type Command, outcomeUnknown } from '../../../server/paxos/command.ts'
 import { ownRequest } from '../../../server/process/request-record.ts'
 import { consistentBucket } from '../consistent/command-history.ts'
 import type { Script, Stage } from '../consistent/stage.ts'
@@ -15,6 +15,8 @@ interface HeldStep {
   send(): Promise<unknown>
   /** Sends a copy, whose answer is lost. */
   copy(): Promise<unknown>
+  /** Tells its node that the outcome is unknown. */
+  fail(): void
 }
 
 /** The keys `a`, `b` and `c` of a stage. `a` is the anchor of every call that names it. */
@@ -48,13 +50,14 @@ class Bank {
         `${command.change.name.replace('atomic ', '')} ${Buffer.from(key.key)}` === step
       if (!matches || held.length > 0) return run(key, command, request)
       const again = () => run(key, command, ownRequest(clock, 5000))
-      return new Promise((resolve) => {
+      return new Promise((resolve, reject) => {
+        const fail = () => reject(outcomeUnknown('timeout', 'the answer is lost'))
         const send = () => {
           const reply = again()
           resolve(reply)
           return this.#then(reply)
         }
-        held.push({ send, copy: () => this.#then(again()) })
+        held.push({ send, fail, copy: () => this.#then(again()) })
       })
     }
     return held
@@ -219,6 +222,26 @@ export const atomicScripts = {
     assert.deepEqual(await bank.settle(snapshot), { a: '3', b: '3' })
   }),
 
+  'a snapshot reads again if a key has changed before its lock': script(async (bank, s) => {
+    const check = bank.hold('check b')
+    const snapshot = bank.history.snapshot(s.node('C'), ['a', 'b', 'c'], 200_000)
+    await s.wait(300)
+    await bank.put('b')
+    const steps = ['read b', 'lock b', 'lock c'].map((step) => bank.hold(step))
+    await only(check).send()
+    await bank.begin({ puts: ['b', 'c'] }, 'B')
+    for (const step of steps) await only(step).send()
+    assert.deepEqual(await bank.settle(snapshot), { a: '', b: '3', c: '3' })
+  }),
+
+  'a commit whose answer is lost keeps all its writes': script(async (bank) => {
+    const commit = bank.hold('commit a')
+    const { answer } = await bank.begin(both)
+    await only(commit).copy()
+    only(commit).fail()
+    await bank.settle(answer)
+  }),
+
   'a locked row is neither expired nor collected': script(async (bank, s) => {
     await bank.begin({ puts: ['c'], ttlSeconds: 2 }, 'B')
     for (const name of 'ABC') s.node(name).requests.commands.evictOldReceipts = async () => {}
@@ -280,6 +303,15 @@ export const atomicScripts = {
       (thrown) => AnnealError.from(thrown).code
     )
     assert.equal(await bank.settle(code), 'bucket_not_empty')
+  }),
+
+  'a transaction of deletes needs no more room than a delete': script(async (bank, s) => {
+    await bank.begin(both)
+    for (const name of 'ABC') s.host(name).disk.freeBytes = 100 * 1024 * 1024
+    await s.wait(4000)
+    assert.equal((await bank.settle((await bank.begin(both)).answer))?.code, 'disk_full')
+    assert.equal(await bank.settle((await bank.begin({ deletes: ['a', 'b'] })).answer), null)
+    assert.equal(bank.history.lockedKey(), null)
   }),
 
   'a transaction is released although the disks have filled': script(async (bank, s) => {

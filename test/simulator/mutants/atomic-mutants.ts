@@ -4,6 +4,8 @@ import type { Mutant } from './mutant.ts'
 const apply = 'server/paxos/apply-commands.ts'
 const resolver = 'server/atomic/intent-resolver.ts'
 const steps = 'server/atomic/steps.ts'
+const snapshot = 'server/atomic/snapshot.ts'
+const transaction = 'server/atomic/transaction.ts'
 const version = 'storage/versions/version.ts'
 const writes = 'server/atomic/atomic-writes.ts'
 
@@ -16,9 +18,10 @@ export const atomicMutants: readonly Mutant[] = [
     script: 'no other key is locked before the anchor',
     edits: [
       {
-        file: writes,
-        find: 'let applied: readonly bigint[] | null = null',
-        replace: "for (const part of others) void lock(part, 1, 'atOnce', 1n)\nlet applied = null"
+        file: transaction,
+        find: 'const needsTime =',
+        replace:
+          "for (const part of others) void this.#lockKey(part, 1, 'atOnce')\nconst needsTime ="
       }
     ]
   },
@@ -69,7 +72,7 @@ export const atomicMutants: readonly Mutant[] = [
     script: 'a repeat of a committed call changes nothing, and succeeds',
     edits: [
       {
-        file: writes,
+        file: transaction,
         find: '{ ...command, identity }',
         replace: '{ ...command, identity: token ? undefined : identity }'
       }
@@ -83,7 +86,7 @@ export const atomicMutants: readonly Mutant[] = [
     edits: [
       {
         file: writes,
-        find: 'await this.#decide(call, failCommand(outcome))',
+        find: 'await decide(this, call, failCommand(outcome))',
         replace: '{ ...outcome, hasReceipt: true }'
       }
     ]
@@ -178,10 +181,10 @@ export const atomicMutants: readonly Mutant[] = [
     script: 'a transaction does not span a drop',
     edits: [
       {
-        file: writes,
-        find: 'const outcome = await this.#decide(call, commitCommand(token, tokens), token)',
+        file: transaction,
+        find: 'await decide(this.#host, this.#call, command, this.#token)',
         replace:
-          "const outcome = await this.#decide(call, commitCommand(token, tokens), token).catch(() => ({ kind: 'committed', isOwn: true }))"
+          "await decide(this.#host, this.#call, command, this.#token).catch(() => ({ kind: 'committed', isOwn: true }))"
       }
     ]
   },
@@ -210,14 +213,30 @@ export const atomicMutants: readonly Mutant[] = [
     rule: 'Rule 12: a snapshot without a lock needs the same revisions in two passes.',
     caughtBy: ['serializable'],
     script: 'a snapshot sees one instant without a lock',
-    edits: [{ file: writes, find: 'if (first.length === 1)', replace: 'if (true)' }]
+    edits: [{ file: snapshot, find: 'if (first.length <= 1)', replace: 'if (true)' }]
   },
   {
     name: 'snapshot-without-confirmation',
     rule: 'Rule 13: the values of a snapshot count only if its transaction was still pending after the last read.',
     caughtBy: ['serializable'],
     script: 'a snapshot whose locks were broken reads again',
-    edits: [{ file: writes, find: 'standing?.isPending ? proven', replace: 'true ? proven' }]
+    edits: [
+      { file: transaction, find: 'standing === null ? conflict', replace: 'false ? conflict' }
+    ]
+  },
+  {
+    name: 'snapshot-keeps-its-early-reads',
+    rule: 'Rule 16: a read from before a lock counts only if the lock has found the same revision.',
+    caughtBy: ['serializable'],
+    script: 'a snapshot reads again if a key has changed before its lock',
+    edits: [{ file: snapshot, find: '!isCurrent &&', replace: 'false &&' }]
+  },
+  {
+    name: 'keys-discarded-after-a-commit',
+    rule: 'Rule 4: a coordinator that has sent its commit discards no intent before the anchor has answered.',
+    caughtBy: ['serializable'],
+    script: 'a commit whose answer is lost keeps all its writes',
+    edits: [{ file: transaction, find: "this.#phase = 'committing'", replace: '' }]
   },
   {
     name: 'no-sweep',

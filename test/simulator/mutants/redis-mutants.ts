@@ -9,14 +9,20 @@ export const redisMutants: readonly Mutant[] = [
     rule: 'A transaction that has read without locks commits only if its keys are unchanged.',
     caughtBy: ['redis'],
     situation: redisCommands,
-    edits: [{ file: computedWrite, find: 'isRead ? unchanged : undefined', replace: 'undefined' }]
+    edits: [{ file: computedWrite, find: 'this.#parts.every(isUnchanged)', replace: 'true' }]
   },
   {
     name: 'transaction-reads-once',
     rule: 'A transaction that only reads checks that no key has changed in between.',
     caughtBy: ['redis'],
     situation: redisCommands,
-    edits: [{ file: computedWrite, find: 'read.length === 0', replace: 'true' }]
+    edits: [
+      {
+        file: 'server/atomic/snapshot.ts',
+        find: 'first === null ? proven',
+        replace: 'true ? proven'
+      }
+    ]
   },
   {
     name: 'transaction-stages-one-key',
@@ -26,8 +32,8 @@ export const redisMutants: readonly Mutant[] = [
     edits: [
       {
         file: computedWrite,
-        find: 'next === undefined ? []',
-        replace: 'next === undefined || place > 0 ? []'
+        find: 'next === locked[index] ||',
+        replace: 'next === locked[index] || place > 0 ||'
       }
     ]
   },
