@@ -40,7 +40,7 @@ test('a call whose client has left does not run, and the newest call goes next',
   assert.deepEqual(outcomes, ['2 ends', '5 ends', '4 runs', '3 runs'])
 })
 
-test('a commit on a busy key costs no more commands with 48 clients than with 6', async () => {
+test('a commit on a busy key costs no more commands with 96 clients than with 24', async () => {
   const commandsPerCommit = async (clients: number) => {
     const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8 })
     assert.ok(await cluster.start())
@@ -54,6 +54,6 @@ test('a commit on a busy key costs no more commands with 48 clients than with 6'
     const counts = [0, 1, 2].map((i) => cluster.nodeAt(i).requests.commands.proposer.counters)
     return counts.reduce((sum, { commands }) => sum + commands, 0) / clients
   }
-  const [few, many] = [await commandsPerCommit(6), await commandsPerCommit(48)]
-  assert.ok(many <= 1.25 * few, `${many} against ${few}`)
+  const [few, many] = [await commandsPerCommit(24), await commandsPerCommit(96)]
+  assert.ok(many <= 1.25 * few && many <= 10, `${many} against ${few}`)
 })

@@ -213,13 +213,17 @@ export const atomicScripts = {
     const snapshot = bank.history.snapshot(s.node('C'), ['a', 'b'], 200_000)
     await s.wait(300)
     await bank.put('b')
-    const read = bank.hold('read b')
+    const lock = bank.hold('lock b')
     await only(check).send()
+    // The reads beside the locks are now out of date, so they are repeated under the locks.
+    await bank.put('b')
+    const read = bank.hold('read b')
+    await only(lock).send()
     assert.notEqual(bank.history.lockedKey(), null)
     assert.equal(await bank.settle((await bank.begin(both, 'B')).answer), null)
     await s.wait(300)
     await only(read).send()
-    assert.deepEqual(await bank.settle(snapshot), { a: '3', b: '3' })
+    assert.deepEqual(await bank.settle(snapshot), { a: '4', b: '4' })
   }),
 
   'a snapshot reads again if a key has changed before its lock': script(async (bank, s) => {

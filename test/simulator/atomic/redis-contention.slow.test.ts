@@ -222,3 +222,20 @@ test('a write that shares a transaction with one that is refused still succeeds,
   )
   assert.deepEqual(stored.map(numberIn), [7, 7])
 })
+
+test('transactions on keys that overlap in any way end their deadlocks long before a timeout', async () => {
+  const { sim, one, multi, keepActing } = await start(2)
+  const keys = sixteen.slice(0, 5)
+  const some = () => keys.filter((_, i) => i === 4 || sim.random.chance(0.5))
+  const durations = await sim.settle(
+    keepActing(12, 4000, (i) =>
+      i === 0
+        ? one(i, 'incr', keys[4])
+        : multi(
+            i,
+            some().map((key) => [i < 4 ? 'get' : 'incr', key])
+          )
+    )
+  )
+  assert.ok(Math.max(...durations) < 2500, `${Math.max(...durations)} ms`)
+})
