@@ -4,6 +4,7 @@ export const ruleNumbers = {
   checkedKeysAreLocked: 2,
   onlyPendingCommits: 3,
   onlyAnchorDecides: 4,
+  sentCommitNeedsAnchor: 4,
   decisionHasReceipt: 5,
   failedRepeatLeavesReceipt: 5,
   evictionMovesHorizon: 5,
@@ -14,7 +15,12 @@ export const ruleNumbers = {
   intentStopsExpiry: 10,
   intentStopsCollection: 10,
   stepsShareGeneration: 11,
-  anchorConfirmsSnapshot: 13
+  secondPassProvesReads: 12,
+  anchorConfirmsSnapshot: 13,
+  commitWaitsForStages: 14,
+  votersConfirmTime: 15,
+  earlyReadsNeedSameRevision: 16,
+  missingKeysHaveRevisions: 16
 } as const
 
 export type Rule = keyof typeof ruleNumbers
