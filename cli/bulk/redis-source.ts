@@ -44,13 +44,18 @@ const keysPerScan = 500
 const bytesAtOnce = 16 * mebi
 /** The assumed size of a key, if the server does not permit MEMORY USAGE. */
 const unknownBytes = mebi / 4
-const commandOptions = { typeMapping: { [RESP_TYPES.BLOB_STRING]: Buffer }, timeout: 60_000 }
+/** How long the server may send no reply while it owes one. */
+const silenceMsMax = 60_000
+const commandOptions = { typeMapping: { [RESP_TYPES.BLOB_STRING]: Buffer }, timeout: silenceMsMax }
 
 /** Reads the keys of a running Redis or Valkey. All methods throw CliExit, whose message never has the password. */
 export class RedisSource {
   readonly #client
   readonly #host: string
   readonly #url: URL
+  /** Rejects each request that waits for its reply. */
+  readonly #waiting = new Set<(error: Error) => void>()
+  #silence: NodeJS.Timeout | undefined
 
   constructor(url: URL) {
     this.#host = url.host
@@ -70,7 +75,7 @@ export class RedisSource {
   }
 
   async connect(): Promise<void> {
-    await this.#client.connect().catch((thrown: unknown) => this.#fail(thrown))
+    await this.#unlessSilent(this.#client.connect()).catch((thrown: unknown) => this.#fail(thrown))
   }
 
   close(): void {
@@ -177,11 +182,13 @@ export class RedisSource {
   async #hasExpiringFields(key: Buffer, content: Buffer[]): Promise<boolean> {
     // The content alternates between a field and its value.
     const fields = content.filter((_, i) => i % 2 === 0)
-    const times = await this.#client
-      .sendCommand<number[]>(
-        ['HPTTL', key, 'FIELDS', String(fields.length), ...fields],
-        commandOptions
-      )
+    const times = await this.#ask<number[]>([
+      'HPTTL',
+      key,
+      'FIELDS',
+      String(fields.length),
+      ...fields
+    ])
       // An unknown command has the code ERR. After any other error, such as NOPERM, the fields may have expiries.
       .catch((thrown: unknown) =>
         thrown instanceof ErrorReply && thrown.message.startsWith('ERR') ? [] : this.#fail(thrown)
@@ -191,11 +198,39 @@ export class RedisSource {
 
   /** Sends a command. If the server replies with an error and `ifRefused` is given, it returns that instead. */
   #send<T>(words: (string | Buffer)[], ifRefused?: T): Promise<T> {
-    return this.#client
-      .sendCommand<T>(words, commandOptions)
-      .catch((thrown: unknown) =>
-        thrown instanceof ErrorReply && ifRefused !== undefined ? ifRefused : this.#fail(thrown)
-      )
+    return this.#ask<T>(words).catch((thrown: unknown) =>
+      thrown instanceof ErrorReply && ifRefused !== undefined ? ifRefused : this.#fail(thrown)
+    )
+  }
+
+  #ask<T>(words: (string | Buffer)[]): Promise<T> {
+    return this.#unlessSilent(this.#client.sendCommand<T>(words, commandOptions))
+  }
+
+  /**
+   * Rejects if the server falls silent. The library's `timeout` ends once a command is sent, and its `socketTimeout` would also
+   * close a connection that is only idle.
+   */
+  async #unlessSilent<T>(request: Promise<T>): Promise<T> {
+    const { promise, resolve, reject } = Promise.withResolvers<T>()
+    request.then(resolve, reject)
+    if (this.#waiting.add(reject).size === 1) this.#restartSilence()
+    try {
+      return await promise
+    } finally {
+      this.#waiting.delete(reject)
+      this.#restartSilence()
+    }
+  }
+
+  #restartSilence(): void {
+    clearTimeout(this.#silence)
+    if (this.#waiting.size === 0) return
+    this.#silence = setTimeout(() => {
+      const error = new Error(`it has sent no reply for ${silenceMsMax / 1000} seconds`)
+      for (const reject of this.#waiting) reject(error)
+      this.close()
+    }, silenceMsMax)
   }
 
   #fail(thrown: unknown): never {
