@@ -13,8 +13,16 @@ import { runIdOf } from './server-info.ts'
 const define = handlersOf('sentinel')
 /** Some clients look their service up in the list of all. */
 const listedServices = ['anneal', 'mymaster']
-/** The events of a sentinel start with a sign. node-redis leaves one of them out. */
-const eventChannel = /^(\+|-|\[[-+]{2}\])[a-z*-]{1,40}$|^switch-master$/
+/** Most events of a sentinel start with a sign. */
+const signedEvent = /^(\+|-|\[[-+]{2}\])[a-z*-]{1,40}$/
+/** node-redis subscribes to the first of these, and Lettuce to the others. */
+const unsignedEvents = [
+  'switch-master',
+  'failover-end',
+  'failover-end-for-timeout',
+  'fix-slave-config'
+]
+const isEvent = (channel: string) => signedEvent.test(channel) || unsignedEvents.includes(channel)
 const subscriptionsMax = 64
 
 export const sentinelHandlers: readonly Handler[] = [
@@ -82,8 +90,7 @@ function subscriptionHandlers(add: keyof Session['subscriptions'], remove: strin
   } as const
   const subscribe: Handler['run'] = ({ session }, channels) => {
     const isTooMany = session.subscriptionCount + channels.length > subscriptionsMax
-    if (isTooMany || !channels.every((channel) => eventChannel.test(channel)))
-      refuseCommand(add, hasNoMessaging)
+    if (isTooMany || !channels.every(isEvent)) refuseCommand(add, hasNoMessaging)
     return confirmEach(session, add, channels, (channel) => session.subscriptions[add].add(channel))
   }
   const unsubscribe: Handler['run'] = ({ session }, channels) => {

@@ -42,7 +42,8 @@ const dialogues = [
   'WATCH a;SET a 1;DEL a;MULTI;EXEC;SET a 1;WATCH a;FLUSHDB;MULTI;EXEC;WATCH a;DEL a;GET a;MULTI;EXEC',
   `SCRIPT FLUSH;EVALSHA ${sha} 0;EVALSHA x 0;EVAL "return 1" 0;EVALSHA_RO ${sha.toUpperCase()} 1 a;SCRIPT EXISTS ${sha} x;SCRIPT SHOW ${sha};SCRIPT FLUSH x;SCRIPT KILL`,
   `SCRIPT FLUSH;MULTI;SCRIPT LOAD "return 1";EVALSHA ${sha} 1 a;EXEC;EVALSHA ${sha} 2 a;EVAL x -1;EVAL x y;SCRIPT LOAD "return +"`,
-  'UNSUBSCRIBE;SUBSCRIBE +switch-master;PSUBSCRIBE [-+]sdown;PING;GET a;UNSUBSCRIBE;PUNSUBSCRIBE a;PUNSUBSCRIBE;PING'
+  'UNSUBSCRIBE;SUBSCRIBE +switch-master;PSUBSCRIBE [-+]sdown;PING;GET a;UNSUBSCRIBE;PUNSUBSCRIBE a;PUNSUBSCRIBE;PING',
+  'SUBSCRIBE +sdown switch-master failover-end failover-end-for-timeout fix-slave-config;PING'
 ]
 
 async function converse(port: number, protocol: number, dialogue: string): Promise<string[]> {
