@@ -89,10 +89,10 @@ const clients = [
     start,
     skip: lacks('node_modules/.package-lock.json')
   })),
-  ...['redis-py', 'django'].map((name) => ({
+  ...['redis-py', 'django', 'django-redis'].map((name) => ({
     name,
     start: program('python3', source('python_clients.py'), name),
-    skip: lacks('python/django')
+    skip: lacks('python/django_redis')
   })),
   { name: 'go-redis', start: program(join(installed, 'go-redis')), skip: lacks('go-redis') },
   { name: 'redis-cli', start: redisCli, skip: lacksValkey }

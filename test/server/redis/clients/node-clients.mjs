@@ -165,7 +165,7 @@ export const scenarios = {
           { key: 'b', value: 2 }
         ])
         assert.deepEqual(await keyv.getMany(['a', 'b', 'c']), [{ n: 1 }, 2, undefined])
-        await keyv.deleteMany(['a', 'c'])
+        await keyv.deleteMany(['a', ...Array.from({ length: 20 }, (_, i) => `missing${i}`)])
         assert.deepEqual(await keyv.hasMany(['a', 'b']), [false, true])
         await keyv.clear()
         assert.equal(await keyv.get('b'), undefined)

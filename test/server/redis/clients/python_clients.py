@@ -1,5 +1,6 @@
-"""Uses redis-py through Sentinel, or Django. clients.slow.test.ts describes the protocol on standard input and output."""
+"""Uses redis-py through Sentinel, Django, or django-redis. clients.slow.test.ts describes the protocol on standard input and output."""
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import redis
 
@@ -67,8 +68,21 @@ class Django:
         assert cache.get_many(["a", "b", "c"]) == {"a": 3, "b": {"x": [2]}}
         cache.delete_many(["a", "b"])
         assert not cache.has_key("a")
+        self.refill()
         assert self.Session(self.kept)["user"] == "alice"
         assert not any(self.Session().exists(key) for key in self.ended), "a logout was undone"
+
+    def refill(self) -> None:
+        """Workers fill the same keys at once. None of them fails, and none reads the values of two workers."""
+        keys = [f"price:{number}" for number in range(12)]
+
+        def work(worker: int) -> None:
+            self.cache.set_many(dict.fromkeys(keys, worker), timeout=600)
+            found = self.cache.get_many(keys)
+            assert len(found) == len(keys) and len(set(found.values())) == 1, found
+
+        with ThreadPoolExecutor(16) as pool:
+            list(pool.map(work, range(16)))
 
     def step(self):
         key = self.log_in()
@@ -76,7 +90,36 @@ class Django:
         self.ended.append(key)
 
 
-scenario = {"redis-py": RedisPy, "django": Django}[name]()
+class DjangoRedis:
+    def __init__(self) -> None:
+        from django.conf import settings
+
+        backend = {
+            "BACKEND": "django_redis.cache.RedisCache",
+            "LOCATION": f"redis://:{password}@{addresses[1]}/9",
+            "OPTIONS": {"SOCKET_TIMEOUT": 60},
+        }
+        settings.configure(CACHES={"default": backend})
+        from django.core.cache import cache
+
+        self.cache = cache
+        cache.set("kept", 1, timeout=600)
+
+    def check(self) -> None:
+        cache = self.cache
+        pages = [f"page:{number}" for number in range(100)]
+        for at in range(0, len(pages), 10):
+            cache.set_many(dict.fromkeys(pages[at : at + 10], "old"), timeout=600)
+        assert len(cache.get_many(pages)) == 100
+        # It sends one MULTI with a DEL for each key.
+        assert cache.delete_pattern("page:*") == 100
+        assert cache.get_many([*pages, "kept"]) == {"kept": 1}
+
+    def step(self) -> None:
+        assert self.cache.get("kept") == 1
+
+
+scenario = {"redis-py": RedisPy, "django": Django, "django-redis": DjangoRedis}[name]()
 for line in sys.stdin:
     try:
         getattr(scenario, line.strip())()
