@@ -58,6 +58,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   keys: ['costly keys', () => 'no key in use is very large or has many siblings'],
   processes: ['processes', () => 'no host runs fewer processes than before'],
   transactions: ['transactions', () => 'no Redis transaction has used several keys'],
+  refusals: ['redis refusals', () => 'no Redis command was refused since the nodes started'],
   backups: ['backups', () => 'no backup is overdue']
 }
 

@@ -220,6 +220,7 @@ export interface ClusterStatus {
             | 'keys'
             | 'processes'
             | 'transactions'
+            | 'refusals'
             | 'backups'
           readonly text: string
           /**

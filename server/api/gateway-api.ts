@@ -52,8 +52,12 @@ export interface AdmissionApi {
   fetchRecords(timeoutMs: number): Promise<boolean>
 }
 
+type Series = readonly [labelValue: string, value: number]
+type Gauge =
+  | readonly [help: string, value: number]
+  | readonly [help: string, series: readonly Series[], label: string]
 /** Gauges by their names in Prometheus. */
-type GaugeTable = Readonly<Record<string, readonly [help: string, value: number]>>
+type GaugeTable = Readonly<Record<string, Gauge>>
 
 /** Takes the figures of client requests, for the metrics, the status and the pacing of repair. */
 export interface StatisticsApi {

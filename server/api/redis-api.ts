@@ -1,3 +1,4 @@
+import type { RefusalReason } from '../../core/redis-refusals.ts'
 import type { Trace } from '../../core/trace.ts'
 import type { Count } from '../../storage/counts/count-table.ts'
 import type { NameRange } from '../../storage/counts/stored-counts.ts'
@@ -98,6 +99,9 @@ export interface NodeFactsApi {
   /** Counts a transaction or an MSET that has run as a batch and was not atomic, for the status and the metrics. */
   noteTransactionAcrossKeys(): void
   transactionsAcrossKeys(): number
+  /** Counts a refused command, for the status and the metrics. Returns the number of refusals for that reason. */
+  countRefusal(reason: RefusalReason): number
+  refusals(): ReadonlyMap<RefusalReason, number>
   /** Returns a keyed hash of a position in a listing. All nodes get the same result, and a client cannot predict it. */
   hashPosition(position: Buffer): Uint8Array
 }

@@ -158,7 +158,8 @@ export class OwnStatus {
     hotKeys,
     p99Ms,
     shedShare,
-    transactionsAcrossKeys
+    transactionsAcrossKeys,
+    redisRefusals
   }: NodeLoad): NodeStatus['figures'] {
     const { ports, storage, network, repair, hints, metrics } = this.#sources
     const tombstones = repair.tombstoneCollector.counts
@@ -174,6 +175,7 @@ export class OwnStatus {
       hotKeys,
       ...storage.keyCosts.report(network.cluster.generations),
       ...(transactionsAcrossKeys ? { transactionsAcrossKeys } : {}),
+      redisRefusals,
       speed: {
         syncMs,
         linkMs,

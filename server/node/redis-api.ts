@@ -1,5 +1,6 @@
 /** Builds what the Redis listener sees of a node. */
 
+import { increaseCount } from '../../core/maps.ts'
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import type { ConsistentBucketsApi, RedisApi } from '../api/redis-api.ts'
@@ -22,6 +23,8 @@ export function redisApiOf(node: Node): RedisApi {
       otherMemberCount: () => cluster.others.length,
       noteTransactionAcrossKeys: () => void node.overview.transactionsAcrossKeys++,
       transactionsAcrossKeys: () => node.overview.transactionsAcrossKeys,
+      countRefusal: (reason) => increaseCount(node.overview.redisRefusals, reason),
+      refusals: () => node.overview.redisRefusals,
       hashPosition: (position) => node.keys.cursor(cursorScope, position)
     },
     tls: tls.http

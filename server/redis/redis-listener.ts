@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { refusalReasons } from '../../core/redis-refusals.ts'
 import type { RedisApi } from '../api/redis-api.ts'
 import { formatAddress, parseAddress } from '../config/address.ts'
 import type { Config } from '../config/schema.ts'
@@ -11,6 +12,7 @@ import { RedisConnection } from './connection/redis-connection.ts'
 import { Databases } from './databases.ts'
 import { asByteString, reportFailure } from './error-replies.ts'
 import { redisLimitsOf } from './limits.ts'
+import { noteRefusal } from './note-refusal.ts'
 import { encodeReply, error } from './reply.ts'
 import type { CommandServices } from './services.ts'
 import { Session } from './session.ts'
@@ -47,7 +49,8 @@ export class RedisListener {
       sharedTables,
       sessions: this.#sessions,
       counters,
-      reportFailure: (thrown) => reportFailure(thrown, statistics, log)
+      reportFailure: (thrown) => reportFailure(thrown, statistics, log),
+      noteRefusal: (command) => noteRefusal(command, node, log)
     }
     const address = config.redis.listen
     this.port =
@@ -64,6 +67,11 @@ export class RedisListener {
     statistics.exposeGauges(() => ({
       anneal_redis_connections: ['Open connections of Redis clients', this.#sockets.size],
       anneal_redis_commands_total: ['Commands of Redis clients', counters.commands],
+      anneal_redis_refused_commands_total: [
+        'Redis commands that were refused',
+        refusalReasons.map((reason) => [reason, node.refusals().get(reason) ?? 0] as const),
+        'reason'
+      ],
       anneal_redis_transactions_across_keys_total: [
         'Redis transactions and MSETs that ran as batches, and so were not atomic',
         node.transactionsAcrossKeys()

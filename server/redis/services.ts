@@ -2,8 +2,15 @@ import type { NodeEnvironment } from '../api/environment.ts'
 import type { NodeFactsApi, SharedTablesApi } from '../api/redis-api.ts'
 import type { Databases } from './databases.ts'
 import type { RedisLimits } from './limits.ts'
-import type { Reply } from './reply.ts'
+import type { EncodedReply, Reply } from './reply.ts'
 import type { Session } from './session.ts'
+
+export interface AnsweredCommand {
+  /** The address of the client. */
+  readonly client: string
+  readonly words: readonly string[]
+  readonly reply: Reply | EncodedReply
+}
 
 /** What the commands of all connections share. `RedisListener` builds it. */
 export interface CommandServices {
@@ -19,4 +26,6 @@ export interface CommandServices {
   readonly counters: { connections: number; commands: number }
   /** Counts and logs the failure of a command, and returns its error reply. */
   readonly reportFailure: (thrown: unknown) => Reply
+  /** Counts a command if its reply is a refusal. */
+  readonly noteRefusal: (command: AnsweredCommand) => void
 }

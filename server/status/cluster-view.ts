@@ -11,7 +11,7 @@ export type NodeFigures = Plain<schema.NodeFigures>
 type NodeSpeed = Plain<schema.NodeSpeed>
 export type NodeLoad = Pick<
   NodeFigures,
-  'cpu' | 'requestsPerSecond' | 'hotKeys' | 'transactionsAcrossKeys'
+  'cpu' | 'requestsPerSecond' | 'hotKeys' | 'transactionsAcrossKeys' | 'redisRefusals'
 > &
   Pick<NodeSpeed, 'p99Ms' | 'shedShare'>
 export type PeerLedger = Plain<schema.NodeLedger_Peer>

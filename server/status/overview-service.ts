@@ -1,4 +1,5 @@
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
+import type { RefusalReason } from '../../core/redis-refusals.ts'
 import type { Body } from '../peers/requests.ts'
 import type { ClusterView, NodeLoad, NodeStatus } from './cluster-view.ts'
 import { HotKeys } from './collect/hot-keys.ts'
@@ -57,6 +58,8 @@ export class OverviewService {
   readonly hotKeys: HotKeys
   /** The Redis transactions with several keys that this node has run since its start. */
   transactionsAcrossKeys = 0
+  /** The Redis commands that this node has refused since its start. */
+  readonly redisRefusals = new Map<RefusalReason, number>()
   readonly slowRequests = new SlowRequests()
   /** Describes the cluster by asking all members. */
   collect: () => Promise<ClusterDescription>
@@ -166,7 +169,8 @@ export class OverviewService {
     return this.#sources.status({
       ...this.load.current,
       hotKeys: this.hotKeys.top(),
-      transactionsAcrossKeys
+      transactionsAcrossKeys,
+      redisRefusals: [...this.redisRefusals].map(([reason, count]) => ({ reason, count }))
     })
   }
 

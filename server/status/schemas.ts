@@ -50,6 +50,7 @@ export const findingKinds = [
   'keys',
   'processes',
   'transactions',
+  'refusals',
   'backups'
 ] as const
 

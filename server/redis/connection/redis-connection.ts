@@ -171,6 +171,8 @@ export class RedisConnection {
     })
     const finish = (reply: HandlerReply) => {
       keys.release()
+      const words = command === 'tooLarge' ? [] : command
+      this.#services.noteRefusal({ client: this.#session.address, words, reply })
       this.#answer(slot, reply)
     }
     const fail = (thrown: unknown) => finish(this.#services.reportFailure(thrown))

@@ -40,6 +40,13 @@ export const handlers: ReadonlyMap<string, Handler> = new Map(
 const withSubcommands = new Set(handlers.keys().flatMap((name) => name.split('|').slice(0, -1)))
 const quotedBytesMax = 128
 
+/** Returns the name of a command that works or is refused, such as `client|tracking`. Returns null for any other text. */
+export function knownNameOf(words: readonly string[]): string | null {
+  const [first = '', second] = words.slice(0, 2).map((word) => word.toLowerCase())
+  const names = [`${first}|${second}`, first]
+  return names.find((name) => handlers.has(name) || refusals.has(name)) ?? null
+}
+
 /** Errors: ReplyError if the command is unknown or refused, or has the wrong number of words. */
 export function findHandler(words: readonly string[]): Handler {
   const [given = '', second] = words

@@ -147,7 +147,7 @@ function isSameKey(a: KeyInDatabase, b: KeyInDatabase): boolean {
 
 /** Runs EXEC. It replies with a null array if the watched key has changed. */
 async function execute(call: CommandCall, find: FindHandler): Promise<HandlerReply> {
-  const { session, pipeline } = call
+  const { session, services, pipeline } = call
   const { transaction, watched, database, protocol } = session
   if (transaction === null) fail('EXEC without MULTI')
   session.endTransaction()
@@ -175,7 +175,11 @@ async function execute(call: CommandCall, find: FindHandler): Promise<HandlerRep
       Object.assign(session.labels, labels)
     }
   }
-  return hasRun ? EncodedReply.array(await Promise.all(replies), protocol) : nullArray
+  if (!hasRun) return nullArray
+  const results = await Promise.all(replies)
+  for (const [i, reply] of results.entries())
+    services.noteRefusal({ client: session.address, words: transaction.commands[i] ?? [], reply })
+  return EncodedReply.array(results, protocol)
 }
 
 /** Starts the handlers of a transaction, and holds back what they want to do to keys. */

@@ -1,10 +1,11 @@
 import { distinct, idsOf } from '../../../core/lists.ts'
+import { redisRefusals, refusalReasons } from '../../../core/redis-refusals.ts'
 import { adviceIfDown, amount, names, namesThat, showSize } from '../../../core/wording.ts'
 import { partitionShortages } from '../../../ring/groups.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import { targetOf } from '../../../ring/ring.ts'
 import { warningBytesOf } from '../../process/disk-watch.ts'
-import type { ClusterView } from '../cluster-view.ts'
+import type { ClusterView, NodeFigures } from '../cluster-view.ts'
 import { openFilesAdvice, openFilesWanted, showFreeShare } from '../machine-limits.ts'
 import type { Finding } from '../schemas.ts'
 import { findByHost, finding } from './finding.ts'
@@ -121,6 +122,7 @@ function ownProblems(node: AnsweredMember, id: string, liveness: Liveness): Find
       'check that the application can tolerate that, or set `redis.multiAcrossKeys` to `refuse`'
     found.push(finding('info', 'transactions', text, advice))
   }
+  found.push(...refusalFindings(id, figures.redisRefusals))
   if (facts.lacksSeeds) {
     const text = `the seeds of ${id} name no other member`
     const advice =
@@ -294,4 +296,15 @@ function memberWithLeast(
   measure: (member: AnsweredMember) => number
 ): AnsweredMember {
   return members.reduce((least, next) => (measure(next) < measure(least) ? next : least))
+}
+
+/** A reason that only a later release knows is left out. */
+function refusalFindings(id: string, counts: NodeFigures['redisRefusals']): Finding[] {
+  return refusalReasons.flatMap((known) => {
+    const count = counts.find(({ reason }) => reason === known)?.count
+    if (!count) return []
+    const { cause, advice } = redisRefusals[known]
+    const text = `since its start, ${id} has refused ${amount(count, 'Redis command')} ${cause}`
+    return finding('info', 'refusals', text, advice)
+  })
 }

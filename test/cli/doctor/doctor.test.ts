@@ -49,7 +49,8 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
       ],
       ...['quarantine', 'certificates', 'transitions'],
       ...['replicas', 'repair age', 'repair', 'hints'],
-      ...['copies', 'quorums', 'quotas', 'costly keys', 'processes', 'transactions', 'backups']
+      ...['copies', 'quorums', 'quotas', 'costly keys', 'processes', 'transactions'],
+      ...['redis refusals', 'backups']
     ]
   )
   for (const check of checks.values()) {

@@ -59,6 +59,7 @@ async function connectRedis(t: TestContext) {
     limits: redisLimitsOf(environment.config, 2 ** 24, 100),
     counters: { connections: 0, commands: 0 },
     reportFailure: () => error('ERR failed'),
+    noteRefusal: () => {},
     databases: {
       observeKey: () => {},
       noteWrite: () => null,

@@ -94,6 +94,7 @@ export function fakeView(
       hotKeys: [],
       measuredKeys: [],
       costlyKeys: [],
+      redisRefusals: [],
       ...{
         memoryBytes: gibi,
         openFiles: 90,
