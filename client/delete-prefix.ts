@@ -64,7 +64,7 @@ export async function deletePrefix(
         hasBegun = true
         for (let at = 0; at < operations.length; at += keysPerBatch)
           await runAll(client, operations.slice(at, at + keysPerBatch), { ...reading, w })
-        const spared = await countLeft(client, bucket, page.keys, range)
+        const spared = await countLeft(client, bucket, page.keys, { ...range, cursor })
         const deleted = page.keys.length - spared
         total = { deleted: total.deleted + deleted, spared: total.spared + spared }
         onProgress?.(total)
@@ -80,7 +80,8 @@ export async function deletePrefix(
 
 /**
  * Counts the keys of a page that still have a value. The results of the deletes cannot tell: a sibling survives a delete,
- * and a repeat may fail because of its first attempt.
+ * and a repeat may fail because of its first attempt. The listing starts again at the page's cursor, because a key that is not
+ * UTF-8 cannot be a bound in a URL.
  */
 async function countLeft(
   client: Calls,
@@ -88,15 +89,24 @@ async function countLeft(
   keys: readonly string[],
   options: ListOptions
 ): Promise<number> {
-  const range = { ...options, start: keys[0], end: `${keys.at(-1)}\0` }
+  const last = byteStringOf(keys.at(-1))
   const listed = new Set(keys)
   let left = 0
-  for (let cursor: string | undefined; ;) {
-    const page = await retry(() => client.list(bucket, { ...range, cursor }))
+  for (let { cursor } = options; ;) {
+    const page = await retry(() => client.list(bucket, { ...options, cursor }))
     left += page.keys.filter((key) => listed.has(key)).length
-    if (page.cursor === null) return left
+    if (page.cursor === null || byteStringOf(page.keys.at(-1)) >= last) return left
     cursor = page.cursor
   }
+}
+
+/** Returns one character for each byte of a key, so that keys compare as in a listing. A lone surrogate stands for its low byte. */
+function byteStringOf(key = ''): string {
+  const bytesIn = (character: string) =>
+    character.isWellFormed()
+      ? new TextEncoder().encode(character)
+      : [character.charCodeAt(0) & 0xff]
+  return Array.from(key, (character) => String.fromCharCode(...bytesIn(character))).join('')
 }
 
 /** Returns a delete that removes only the listed version, however late or often it arrives. */

@@ -26,6 +26,18 @@ test('a spared key is counted although new keys fill the page before it', async 
   assert.deepEqual(await deletePrefix(client, 'files', 'a/', {}), { deleted: 1, spared: 1 })
 })
 
+test('the count of spared keys follows the order of bytes, and ends with its page', async () => {
+  // U+FFFD comes before the byte FE in a listing, but after its surrogate in a comparison of strings.
+  const pages: Record<string, ListResult> = {
+    first: details(['a/\ufffd'], 'second'),
+    second: details(['a/\udcfe', 'a/\udcff'], 'beyond')
+  }
+  const client = clientWith(({ details: isFirst, cursor = 'first' }) =>
+    isFirst ? details(['a/1', 'a/\udcfe'], null) : (pages[cursor] ?? assert.fail(cursor))
+  )
+  assert.deepEqual(await deletePrefix(client, 'files', 'a/', {}), { deleted: 1, spared: 1 })
+})
+
 test('an error says whether keys may have been deleted before it', async () => {
   const refuse = () => {
     throw AnnealClientError.unexplained('http://n1', 403)

@@ -117,6 +117,16 @@ export const scenarios: Record<string, (stage: Stage) => Promise<void>> = {
     assert.deepEqual(more, [])
   },
 
+  async 'a delete by prefix deletes keys that are not UTF-8'({ ask, bucket, url }) {
+    const rival = new AnnealClient({ nodes: [url], token, timeoutMs: 60_000 })
+    await rival.setBucket(bucket, { type: 'consistent' })
+    const keys = ['raw:\udc90a', 'raw:é', 'raw:\udcff', 'rest']
+    await rival.batch(keys.map((key) => ({ op: 'put', bucket, key, value: 'x' })))
+    const total = { deleted: 3, spared: 0 }
+    assert.deepEqual(await ask('delete_prefix', [bucket, 'raw:']), [total, total])
+    assert.deepEqual(await ask('keys', [bucket]), ['rest'])
+  },
+
   async 'a delete by prefix repeats what has failed, and spares a later write'(stage) {
     const { ask, url } = stage
     const rival = new AnnealClient({ nodes: [url], token, timeoutMs: 60_000 })

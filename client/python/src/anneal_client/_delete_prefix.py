@@ -10,7 +10,7 @@ from ._caller import Caller
 from ._effects import Steps
 from ._errors import AnnealError, BatchError, PreconditionFailedError, UnavailableError, as_unknown, invalid
 from ._listing import KEYS_PER_PAGE, Page, page
-from ._requests import Quorum
+from ._requests import Quorum, key_bytes
 from ._results import KeyDetails, Written
 from ._retry import repeating
 
@@ -59,7 +59,7 @@ def delete_prefix(
                 deletes = [_delete_of(bucket, details) for details in listed.details]
                 for at in range(0, len(deletes), _KEYS_PER_BATCH):
                     yield from _run_all(caller, deletes[at : at + _KEYS_PER_BATCH], w=w, **options)
-                left = yield from _count_left(read_page, listed.keys)
+                left = yield from _count_left(read_page, listed.keys, cursor)
                 total = DeletedKeys(deleted=total.deleted + len(deletes) - left, spared=total.spared + left)
                 if on_progress is not None:
                     on_progress(total)
@@ -100,16 +100,17 @@ def _run_all(caller: Caller, deletes: list[batch.Operation[Written]], **options:
     return repeating(attempt)
 
 
-def _count_left(read_page: Callable[..., Steps[Page]], keys: Sequence[str]) -> Steps[int]:
+def _count_left(read_page: Callable[..., Steps[Page]], keys: Sequence[str], cursor: str | None) -> Steps[int]:
     """Counts the keys of a page that still have a value.
 
     The results of the deletes cannot tell: a sibling survives a delete, and a repeat may fail because of its
-    first attempt.
+    first attempt. The listing starts again at the page's cursor, because a key that is not UTF-8 cannot be a
+    bound in a URL.
     """
     left: set[str] = set()
-    cursor = None
     while True:
-        found = yield from repeating(partial(read_page, start=keys[0], end=keys[-1] + "\0", cursor=cursor))
+        found = yield from repeating(partial(read_page, cursor=cursor))
         left.update(found.keys)
-        if (cursor := found.cursor) is None:
+        is_past = bool(found.keys) and key_bytes(found.keys[-1]) >= key_bytes(keys[-1])
+        if (cursor := found.cursor) is None or is_past:
             return len(left.intersection(keys))

@@ -4,6 +4,7 @@ import json
 import math
 import re
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from datetime import timedelta
 from typing import Literal, TypeAlias
 from urllib.parse import quote
@@ -32,6 +33,14 @@ def utf8(what: str, text: object, code: str = "bad_parameter") -> bytes:
         raise invalid(
             f"the {what} {text[:64]!r} has a lone surrogate, which UTF-8 cannot encode", code
         ) from None
+
+
+def key_bytes(key: object) -> bytes:
+    """Encodes a key as JSON carries it, where a lone surrogate may stand for a byte that is not UTF-8."""
+    if isinstance(key, str):
+        with suppress(UnicodeEncodeError):
+            return key.encode(errors="surrogateescape")
+    return utf8("key", key, "bad_key")
 
 
 def segment(what: Literal["bucket", "key"], name: str) -> str:

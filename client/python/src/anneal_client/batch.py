@@ -10,7 +10,18 @@ from ._arguments import checked
 from ._caller import Call, Caller, is_node_unavailable
 from ._effects import Steps
 from ._errors import AnnealError, BatchError, error_of
-from ._requests import JSON_HEADERS, Data, Quorum, Ttl, bytes_of, json_body, seconds_of, utf8, with_query
+from ._requests import (
+    JSON_HEADERS,
+    Data,
+    Quorum,
+    Ttl,
+    bytes_of,
+    json_body,
+    key_bytes,
+    seconds_of,
+    utf8,
+    with_query,
+)
 from ._results import Counted, Patched, Read, Written, missing_of_json, read_of_json, written_of_json
 from .ops import Op
 
@@ -166,7 +177,7 @@ def touch(
 def _fields(op: str, bucket: str, key: str, **optional: object) -> _Fields:
     """Returns an operation as JSON. The optional fields have their names in JSON, and None omits one."""
     utf8("bucket", bucket, "bad_key")
-    utf8("key", key, "bad_key")
+    key_bytes(key)
     given = {name: value for name, value in optional.items() if value is not None}
     return {"op": op, "bucket": bucket, "key": key, **given}
 
