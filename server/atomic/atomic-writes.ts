@@ -32,6 +32,7 @@ import {
   patienceOf,
   proven
 } from './atomic-call.ts'
+import { AtomicTransaction, decide, runStep, type TransactionHost } from './atomic-transaction.ts'
 import { answerOfOutcome, forwardCall, forwardedCallOf, substituteFor } from './forward-call.ts'
 import { IntentResolver } from './intent-resolver.ts'
 import { KeyLines } from './key-lines.ts'
@@ -45,7 +46,6 @@ import {
   failCommand,
   holds
 } from './steps.ts'
-import { decide, runStep, Transaction, type TransactionHost } from './transaction.ts'
 
 /** What an atomic write checks and does on one of its keys. */
 export interface AtomicPart {
@@ -144,15 +144,13 @@ export class AtomicWrites implements TransactionHost {
       async (keys, request) => {
         const parts = [...new Map(keys.map((key) => [key.id, { key }])).values()]
         const call = callOf(parts, request)
-        const views = new Map<string, KeyView>()
-        const readAll: ReadAll = (passesLocks) =>
-          Promise.all(
-            call.parts.map(async ({ key }) => {
-              const view = await this.#keys.getPart(key, request, passesLocks)
-              views.set(key.id, view)
-              return view.revision
-            })
-          )
+        let views = new Map<string, KeyView>()
+        const readAll: ReadAll = async (passesLocks) => {
+          const read = async ({ key }: KeyPart) =>
+            [key.id, await this.#keys.getPart(key, request, passesLocks)] as const
+          views = new Map(await Promise.all(call.parts.map(read)))
+          return [...views.values()].map(({ revision }) => revision)
+        }
         const outcome = await this.untilNoConflict(call, snapshotAttempt(this, call, readAll))
         if (outcome.kind !== 'committed') throw errorOf(call, outcome)
         return keys.flatMap((key) => views.get(key.id) ?? [])
@@ -244,7 +242,7 @@ export class AtomicWrites implements TransactionHost {
 
   /** Locks the keys of a call, and commits its writes. If it has none, the locks prove its checks. */
   async #lockAndDecide(call: AtomicCall, turn: AttemptTurn): Promise<CallOutcome> {
-    using transaction = new Transaction(this, call)
+    using transaction = new AtomicTransaction(this, call)
     const failure = await transaction.lock(turn)
     if (failure !== null) return failure
     return await (hasWrites(call.parts) ? transaction.commit() : transaction.confirmReads())

@@ -25,6 +25,7 @@ import {
   type KeyPart,
   proven
 } from './atomic-call.ts'
+import { AtomicTransaction, runStep } from './atomic-transaction.ts'
 import type { AtomicWrites } from './atomic-writes.ts'
 import {
   type Computation,
@@ -37,7 +38,6 @@ import {
 import { forwardCall, substituteFor } from './forward-call.ts'
 import { type ReadAll, secondPass, snapshotAttempt } from './snapshot.ts'
 import { holds, presenceCommand } from './steps.ts'
-import { runStep, Transaction } from './transaction.ts'
 
 /** A key of a computation. `index` is its place in `Computation.keys`. */
 interface ComputedPart {
@@ -155,25 +155,30 @@ export class ComputedWrite {
       this.#call,
       this.#parts.map((part) => writeOf(part, draft))
     )
-    using transaction = new Transaction(this.#atomic, { ...call, isTimed: restsOnTime })
-    const failure = await transaction.lock(turn)
+    using transaction = new AtomicTransaction(this.#atomic, { ...call, isTimed: restsOnTime })
+    let elapsedMs = 0
+    const failure = await transaction.lock(turn, () => {
+      elapsedMs = clock.monotonic() - startedMs
+    })
     if (failure !== null) return failure
     // Rule 15: this node's clock alone must not decide when a value expires.
-    const lagMs = transaction.sinceMs - nowMs
-    const isOff = lagMs < -clockSkewMsMax || lagMs > clock.monotonic() - startedMs + clockSkewMsMax
-    if (restsOnTime && isOff) return conflict
+    const lagMs = restsOnTime ? transaction.sinceMs - nowMs : 0
+    if (lagMs < -clockSkewMsMax || lagMs > elapsedMs + clockSkewMsMax) return conflict
     // Rule 16.
     const isUnchanged = ({ index, need }: ComputedPart, place: number) =>
       need === 'nothing' || found[index]?.revision === transaction.revisions[place]
-    if (this.#parts.every(isUnchanged)) return await transaction.commit()
+    // A long wait for the anchor must not shorten a time to live.
+    const isTimely = lagMs <= clockSkewMsMax || this.#isSlow
+    if (this.#parts.every(isUnchanged) && isTimely) return await transaction.commit()
     if (this.#isSlow) return conflict
-    const final = await this.#compute(await this.#read(true), nowMs)
+    const atMs = restsOnTime ? transaction.sinceMs : clock.now()
+    const final = await this.#compute(await this.#read(true), atMs)
     if (final?.restsOnTime && !restsOnTime) return conflict
     return await this.#stageAndCommit(transaction, final, draft.nexts)
   }
 
   async #lockAndRead(): Promise<CallOutcome> {
-    using transaction = new Transaction(this.#atomic, { ...this.#call, isTimed: true })
+    using transaction = new AtomicTransaction(this.#atomic, { ...this.#call, isTimed: true })
     const failure = await transaction.lock('later')
     if (failure !== null) return failure
     const draft = await this.#compute(await this.#read(true), transaction.sinceMs)
@@ -182,7 +187,7 @@ export class ComputedWrite {
 
   /** Ends a transaction that has computed under its locks. `locked` has the values that the locks have so far. */
   async #stageAndCommit(
-    transaction: Transaction,
+    transaction: AtomicTransaction,
     draft: Draft | null,
     locked: Computed['nexts']
   ): Promise<CallOutcome> {

@@ -3,15 +3,15 @@
 import { notReady } from '../../core/errors.ts'
 import { type CommandReply, notApplied } from '../paxos/command.ts'
 import { type AtomicCall, type AttemptTurn, type CallOutcome, proven } from './atomic-call.ts'
+import { AtomicTransaction, runStep, type TransactionHost } from './atomic-transaction.ts'
 import { substituteFor } from './forward-call.ts'
 import { checkCommand } from './steps.ts'
-import { runStep, Transaction, type TransactionHost } from './transaction.ts'
 
 type Revisions = readonly (bigint | undefined)[]
 
 /**
  * Reads all keys of a call, keeps what it has found, and resolves with their revisions. With `passesLocks`, it does not wait for
- * intents. It resolves with null if the caller gives up, and needs no snapshot any more.
+ * intents. It resolves with null if the caller needs no snapshot any more. If it fails, it must keep nothing, because its other reads may still be on their way.
  */
 export type ReadAll = (passesLocks: boolean) => Promise<Revisions | null>
 
@@ -61,7 +61,7 @@ async function readUnderLocks(
   call: AtomicCall,
   readAll: ReadAll
 ): Promise<CallOutcome> {
-  using transaction = new Transaction(host, call)
+  using transaction = new AtomicTransaction(host, call)
   let reading: Promise<Revisions | null> = Promise.resolve(null)
   const failure = await transaction.lock('later', () => {
     reading = readAll(true).catch(() => null)

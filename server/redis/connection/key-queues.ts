@@ -281,7 +281,7 @@ export class KeyQueues {
       return 200
     } catch (thrown) {
       const error = AnnealError.from(thrown)
-      if (!isSharedSnapshot(list)) {
+      if (!isSharedSnapshot(list) || !['conflict', 'value_too_large'].includes(error.code)) {
         this.#fail(list, error)
         return error.status
       }

@@ -15,6 +15,8 @@ interface HeldStep {
   send(): Promise<unknown>
   /** Sends a copy, whose answer is lost. */
   copy(): Promise<unknown>
+  /** Sends the step. Its node gets the answer when the returned function is called. */
+  sendAndHoldAnswer(): Promise<() => void>
   /** Tells its node that the outcome is unknown. */
   fail(): void
 }
@@ -57,7 +59,11 @@ class Bank {
           resolve(reply)
           return this.#then(reply)
         }
-        held.push({ send, fail, copy: () => this.#then(again()) })
+        const sendAndHoldAnswer = async () => {
+          const reply = await this.settle(again())
+          return () => resolve(reply)
+        }
+        held.push({ send, sendAndHoldAnswer, fail, copy: () => this.#then(again()) })
       })
     }
     return held
@@ -235,6 +241,24 @@ export const atomicScripts = {
     await only(check).send()
     await bank.begin({ puts: ['b', 'c'] }, 'B')
     for (const step of steps) await only(step).send()
+    assert.deepEqual(await bank.settle(snapshot), { a: '', b: '3', c: '3' })
+  }),
+
+  'a late answer to a read that has failed does not enter a snapshot': script(async (bank, s) => {
+    const check = bank.hold('check b')
+    const snapshot = bank.history.snapshot(s.node('C'), ['a', 'b', 'c'], 200_000)
+    await s.wait(300)
+    await bank.put('b')
+    const [failing, late, lock] = [bank.hold('read a'), bank.hold('read b'), bank.hold('lock b')]
+    const otherLock = bank.hold('lock c')
+    await only(check).send()
+    const deliver = await only(late).sendAndHoldAnswer()
+    only(failing).fail()
+    await bank.begin({ puts: ['b', 'c'] }, 'B')
+    const abort = bank.hold('abort a')
+    for (const step of [lock, otherLock]) await only(step).send()
+    deliver()
+    await only(abort).send()
     assert.deepEqual(await bank.settle(snapshot), { a: '', b: '3', c: '3' })
   }),
 

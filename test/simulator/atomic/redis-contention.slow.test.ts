@@ -239,3 +239,17 @@ test('transactions on keys that overlap in any way end their deadlocks long befo
   )
   assert.ok(Math.max(...durations) < 2500, `${Math.max(...durations)} ms`)
 })
+
+test('a wait for the anchor does not shorten a time to live', async () => {
+  const { sim, one, multi, recordSteps } = await start(1)
+  const aSecondLater = () => new Promise((resume) => sim.time.schedule(resume, 1000))
+  recordSteps(0, async (step) => step === 'lock a' && aSecondLater())
+  await sim.settle(
+    multi(0, [
+      ['set', 'a', '1', 'px', '900'],
+      ['set', 'b', '1']
+    ])
+  )
+  const [leftMs] = repliesOf((await sim.settle(one(1, 'pttl', 'a'))).result)
+  assert.ok(numberIn(String(leftMs)) > 800, String(leftMs))
+})

@@ -5,7 +5,7 @@ const apply = 'server/paxos/apply-commands.ts'
 const resolver = 'server/atomic/intent-resolver.ts'
 const steps = 'server/atomic/steps.ts'
 const snapshot = 'server/atomic/snapshot.ts'
-const transaction = 'server/atomic/transaction.ts'
+const transaction = 'server/atomic/atomic-transaction.ts'
 const version = 'storage/versions/version.ts'
 const writes = 'server/atomic/atomic-writes.ts'
 

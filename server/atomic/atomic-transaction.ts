@@ -49,7 +49,7 @@ export interface TransactionHost {
 const anchorTimeouts = 3
 
 /** Its disposal releases the keys in the background, and applies their intents after a commit. */
-export class Transaction implements Disposable {
+export class AtomicTransaction implements Disposable {
   /** The revision of each key that is locked, in the order of the call's parts. */
   readonly revisions: bigint[] = []
   /** For a timed call, the cluster's time at the lock of the anchor. All TTLs of the call count from it, so they end together. */
