@@ -37,22 +37,23 @@ async function load() {
   return import('../dist/server/main.js')
 }
 
-// A later major version is refused too, until the tests have run on it.
-if (process.versions.node.startsWith('26.')) {
+// `zlib.crc32c` needs 26.14. A later major version is refused too, until the tests have run on it.
+const [major, minor] = process.versions.node.split('.').map(Number)
+if (major === 26 && minor >= 14) {
   load().then(
     (cli) => cli.main(process.argv.slice(2)),
     (error) =>
       fail(
         `the program cannot be loaded: ${error.stack}\nanneal: `,
         process.env.npm_config_global === 'true'
-          ? 'a global install does not fetch the tools that build Anneal; run `npm pack git+URL`, or `npm ci && npm pack` in a checkout, and install the file that it writes'
+          ? 'a global install does not fetch the tools that build Anneal; run `npm pack --allow-git=all git+URL`, or `npm ci && npm pack` in a checkout, and install the file that it writes'
           : 'run `npm ci` in the checkout to install the dependencies',
         'the installation may be incomplete; install Anneal again'
       )
   )
 } else {
   void fail(
-    `Node.js 26 is needed, this is ${process.version}; `,
+    `Node.js 26.14 or a later 26 is needed, this is ${process.version}; `,
     'after `npm ci`, `npx anneal` and `npm start` use the Node.js that the project pins',
     'install it, and put it first on the PATH'
   )

@@ -25,7 +25,7 @@ test('the system Node.js gets an error if it is too old', { skip: !existsSync(ol
   const installed = run(oldNode, join(packageWithoutBundle(t), 'bin/anneal.js'), '--help')
   for (const ended of [inCheckout, installed]) {
     assert.equal(ended.status, 1)
-    assert.match(ended.stderr, /^anneal: Node\.js 26 is needed, this is v.*\n$/)
+    assert.match(ended.stderr, /^anneal: Node\.js 26\.14 or a later 26 is needed, this is v.*\n$/)
   }
   assert.match(inCheckout.stderr, /; after `npm ci`/)
   assert.match(installed.stderr, /; install it, and put it first/)

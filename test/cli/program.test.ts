@@ -81,7 +81,7 @@ test('an unsupported Node.js gets a one-line error', async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'anneal-old-node-'))
   t.after(() => rm(folder, { recursive: true }))
   const pretend = join(folder, 'pretend.cjs')
-  for (const version of ['12.22.12', '20.20.2', '24.21.0']) {
+  for (const version of ['12.22.12', '20.20.2', '24.21.0', '26.13.0']) {
     const versions = `{ ...process.versions, node: '${version}' }`
     const define = (name: string, value: string): string =>
       `Object.defineProperty(process, '${name}', { value: ${value} })\n`
@@ -90,7 +90,7 @@ test('an unsupported Node.js gets a one-line error', async (t) => {
     assert.equal(ended.exitCode, 1)
     assert.equal(ended.stdout, '')
     const line = new RegExp(
-      `^anneal: Node\\.js 26 is needed, this is v${version}; .*npx anneal.*\\n$`
+      `^anneal: Node\\.js 26\\.14 or a later 26 is needed, this is v${version}; .*npx anneal.*\\n$`
     )
     assert.match(ended.stderr, line)
   }

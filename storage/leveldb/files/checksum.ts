@@ -1,14 +1,11 @@
-import { createCRC32 } from 'hash-wasm'
-import { asBuffer } from '../../../core/bytes.ts'
+import { crc32c } from 'node:zlib'
 import { DecodeError, messageOf } from '../../../core/errors.ts'
 
-const castagnoli = 0x82f63b78
 const maskDelta = 0xa282ead8
-const crc32c = await createCRC32(castagnoli)
 
 /** The checksum that LevelDB stores with a block or a record: a CRC-32C, rotated and offset. */
 export function levelChecksum(bytes: Buffer): number {
-  const crc = asBuffer(crc32c.init().update(bytes).digest('binary')).readUInt32BE()
+  const crc = crc32c(bytes)
   return (((crc >>> 15) | (crc << 17)) + maskDelta) >>> 0
 }
 
