@@ -1,5 +1,5 @@
+import { createHistogram, type Histogram } from 'node:perf_hooks'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { build as buildHistogram, type Histogram } from 'hdr-histogram-js'
 import { type KeyDistribution, keyDistributions } from './keys.ts'
 import {
   type LoadConnection,
@@ -41,7 +41,7 @@ export interface LoadResult {
 export function runLoad(plan: LoadPlan, stop?: AbortSignal): Promise<LoadResult> {
   const { rate, readShare = 0, distribution = 'uniform' } = plan
   return withLoadConnections(plan, async (connections) => {
-    const latencies = buildHistogram()
+    const latencies = createHistogram()
     const errors: ErrorCounts = {}
     const startMs = performance.now()
     const elapsedMs = () => performance.now() - startMs
@@ -62,7 +62,8 @@ export function runLoad(plan: LoadPlan, stop?: AbortSignal): Promise<LoadResult>
         const key = keyDistributions[distribution](plan.keys)
         const isOverdue = elapsedMs() > durationMs + loadTimeoutMs
         const failure = isOverdue ? 'overdue' : await connection.perform(operation, key)
-        if (failure === null) latencies.recordValue(Math.round((elapsedMs() - dueMs) * 1000))
+        if (failure === null)
+          latencies.record(Math.max(1, Math.round((elapsedMs() - dueMs) * 1000)))
         else errors[failure] = (errors[failure] ?? 0) + 1
       }
     }
@@ -74,11 +75,11 @@ export function runLoad(plan: LoadPlan, stop?: AbortSignal): Promise<LoadResult>
 
 /** Computes a result from the latencies of the successful operations, in microseconds. */
 export function loadResultOf(micros: Histogram, seconds: number, errors: ErrorCounts): LoadResult {
-  const percentileMs = (percentile: number) => micros.getValueAtPercentile(percentile) / 1000
+  const percentileMs = (percentile: number) => micros.percentile(percentile) / 1000
   return {
-    operations: micros.totalCount,
+    operations: micros.count,
     seconds,
-    opsPerSecond: micros.totalCount === 0 ? 0 : micros.totalCount / seconds,
+    opsPerSecond: micros.count === 0 ? 0 : micros.count / seconds,
     p50Ms: percentileMs(50),
     p99Ms: percentileMs(99),
     p999Ms: percentileMs(99.9),

@@ -1,7 +1,7 @@
 /** What `tail` and `heal` share: three loaded nodes with the default settings, on which two programs take turns beside an open loop. */
 import { cp, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { build as buildHistogram } from 'hdr-histogram-js'
+import { createHistogram } from 'node:perf_hooks'
 import { prepareBucket } from '../../cli/bench/fill-bucket.ts'
 import { sum } from '../../core/lists.ts'
 import { runCommand } from '../support/run-command.ts'
@@ -18,6 +18,7 @@ import { runCliJob } from './fill/data-jobs.ts'
 import { writtenBytesOf } from './fill/process-usage.ts'
 import { cloneFiles, keepTemplate, wipe } from './fill/template.ts'
 import { createNodes, fastRounds, quiesce, whileRunning } from './fill/wiped-cluster.ts'
+import { recordTimes } from './record-times.ts'
 
 export interface LoadedBench extends FillBench {
   readonly baseline?: string
@@ -89,10 +90,10 @@ function templateOf(bench: LoadedBench): string {
 /** Returns the percentiles of an open loop. A failed request counts as `patienceMs`. */
 export function latencyFigures({ latencies, errors }: GoResult) {
   const failed = sum(Object.values(errors))
-  const histogram = buildHistogram()
+  const histogram = createHistogram()
   for (const [micros, count] of Object.entries(latencies))
-    histogram.recordValueWithCount(Number(micros), count)
-  if (failed > 0) histogram.recordValueWithCount(1000 * patienceMs, failed)
-  const msAt = (percentile: number) => histogram.getValueAtPercentile(percentile) / 1000
+    recordTimes(histogram, Number(micros), count)
+  if (failed > 0) recordTimes(histogram, 1000 * patienceMs, failed)
+  const msAt = (percentile: number) => histogram.percentile(percentile) / 1000
   return { p50Ms: msAt(50), p99Ms: msAt(99), p999Ms: msAt(99.9), failed }
 }

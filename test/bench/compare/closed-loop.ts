@@ -1,7 +1,8 @@
-import { build as buildHistogram } from 'hdr-histogram-js'
+import { createHistogram } from 'node:perf_hooks'
 import { type ErrorCounts, loadResultOf } from '../../../cli/bench/run-load.ts'
 import { messageOf } from '../../../core/errors.ts'
 import { measureRun, type RunReport } from '../measure-run.ts'
+import { recordTimes } from '../record-times.ts'
 
 interface Loop {
   readonly inFlight: number
@@ -16,7 +17,7 @@ export function measureClosedLoop(
   signal: AbortSignal,
   operate: (lane: number) => Promise<unknown>
 ): Promise<RunReport> {
-  const latencies = buildHistogram()
+  const latencies = createHistogram()
   const errors: ErrorCounts = {}
   const drive = async (lane: number, endMs: number): Promise<void> => {
     for (let sentMs = performance.now(); sentMs < endMs; sentMs = performance.now()) {
@@ -24,7 +25,7 @@ export function measureClosedLoop(
       try {
         await operate(lane)
         const micros = Math.round((performance.now() - sentMs) * 1000)
-        latencies.recordValueWithCount(micros, keysPerBatch)
+        recordTimes(latencies, micros, keysPerBatch)
       } catch (error) {
         errors[messageOf(error)] = (errors[messageOf(error)] ?? 0) + 1
       }

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
+import { createHistogram } from 'node:perf_hooks'
 import { test } from 'node:test'
-import { build as buildHistogram } from 'hdr-histogram-js'
 import { loadResultOf } from '../../../cli/bench/run-load.ts'
 import { measureRun } from '../measure-run.ts'
+import { recordTimes } from '../record-times.ts'
 import { takeTurns } from './compare.ts'
 import { errorsOf, formatCompareReport } from './report.ts'
 import type { CompareOptions, Store } from './store.ts'
@@ -23,8 +24,8 @@ function fakeStore(
     readCounter: async () => counter,
     async run({ turn }) {
       order.push(name)
-      const latencies = buildHistogram()
-      latencies.recordValueWithCount(1000, operations[turn] ?? 0)
+      const latencies = createHistogram()
+      recordTimes(latencies, 1000, operations[turn] ?? 0)
       const errors = turn === 0 ? warmupErrors : {}
       return measureRun([], async () => loadResultOf(latencies, 1, errors))
     }

@@ -2,13 +2,14 @@ import { execFile } from 'node:child_process'
 import { rmSync } from 'node:fs'
 import { mkdir, mkdtemp } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
+import { createHistogram } from 'node:perf_hooks'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { build as buildHistogram } from 'hdr-histogram-js'
 import { type ErrorCounts, loadResultOf } from '../../../cli/bench/run-load.ts'
 import { messageOf } from '../../../core/errors.ts'
 import type { Watcher } from '../cluster.ts'
 import { measureRun, type RunReport } from '../measure-run.ts'
+import { recordTimes } from '../record-times.ts'
 import { measureNodeClient } from './node-clients.ts'
 
 /** The type `plan` of go-generator/main.go. */
@@ -133,9 +134,9 @@ export function measureProgram(
 ): Promise<RunReport> {
   return measureRun(pids, async () => {
     const { latencies, elapsedMs, errors, cpuMicros, setupWrites } = await run()
-    const histogram = buildHistogram()
+    const histogram = createHistogram()
     for (const [micros, count] of Object.entries(latencies)) {
-      histogram.recordValueWithCount(Number(micros), count * plan.keysPerBatch)
+      recordTimes(histogram, Number(micros), count * plan.keysPerBatch)
     }
     const result = loadResultOf(histogram, elapsedMs / 1000, errors)
     return { ...result, generatorCpuMicros: cpuMicros, setupWrites }

@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process'
 import { join, resolve } from 'node:path'
+import { createHistogram } from 'node:perf_hooks'
 import { promisify } from 'node:util'
-import { build as buildHistogram } from 'hdr-histogram-js'
 import { loadResultOf } from '../../../cli/bench/run-load.ts'
 import { messageOf } from '../../../core/errors.ts'
 import { succeeds } from '../../support/run-command.ts'
@@ -101,7 +101,7 @@ async function measureRows(sides: readonly Side[], setting: Setting, options: Wi
       return measureTurn(row, side, plan, setting, options).catch((error: unknown) => {
         watcher.signal.throwIfAborted()
         return measureRun([], async () =>
-          loadResultOf(buildHistogram(), 0, { [messageOf(error)]: 1 })
+          loadResultOf(createHistogram(), 0, { [messageOf(error)]: 1 })
         )
       })
     }
