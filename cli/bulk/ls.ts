@@ -88,7 +88,7 @@ export async function printKeys(
   if (escaped > 0 && !terminal.isInteractive)
     notify(
       terminal,
-      `control characters were escaped in ${amount(escaped, 'key')}; --json has the exact names`
+      `control characters or text like their escapes were escaped in ${amount(escaped, 'key')}; --json has the exact names`
     )
   if (more) notify(terminal, `there are more keys than --limit ${limit}`)
   const which =

@@ -16,6 +16,15 @@ export function pipeable(text: string): string {
   return text.replaceAll(/(?!\t)[\p{Cc}\p{Cs}]/gu, escaped)
 }
 
+/** Escapes the characters in JSON that `printable` would, in JSON's own way. The document stays equal. */
+export function printableJson(json: string): string {
+  const escapeUnit = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
+  return json.replaceAll(unprintable, (found, joiner?: string) =>
+    // A line end is part of the layout, because one in a string is escaped already.
+    joiner !== undefined || found === '\n' ? found : found.split('').map(escapeUnit).join('')
+  )
+}
+
 function escaped(character: string): string {
   return `\\u{${character.codePointAt(0)?.toString(16)}}`
 }

@@ -1,5 +1,5 @@
 import { styleText } from 'node:util'
-import { pipeable, printable } from './format.ts'
+import { pipeable, printable, printableJson } from './format.ts'
 
 /** The environment and the standard streams of a command. Tests pass a fake. */
 export interface Terminal {
@@ -76,7 +76,9 @@ export function painter(terminal: Terminal): Paint {
 
 /** Prepares a name or a value for stdout. A pipe gets the invisible characters too, or it would get the name of another key. */
 export function forStdout({ isInteractive }: Terminal, text: string): string {
-  return isInteractive ? printable(text) : pipeable(text)
+  // Text that looks like an escape is escaped too, so that no two names print alike.
+  const plain = text.replaceAll('\\u{', '\\u{5c}u{')
+  return isInteractive ? printable(plain) : pipeable(plain)
 }
 
 /** Joins fields with tabs, and escapes the tabs within them. */
@@ -86,7 +88,7 @@ export function tabbedLine(terminal: Terminal, fields: readonly string[]): strin
 
 export function showJson(document: unknown): string {
   const exact = (_: string, value: unknown) => (typeof value === 'bigint' ? String(value) : value)
-  return `${JSON.stringify(document, exact, 2)}\n`
+  return `${printableJson(JSON.stringify(document, exact, 2))}\n`
 }
 
 /** Writes a line to stderr in the name of the program. The text may be untrusted. */

@@ -2,8 +2,8 @@ import type { PatchOperation, Quorum } from '../../client/index.ts'
 import { utf8Text } from '../../core/typed-text.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
+import { printableJson } from '../common/format.ts'
 import { quorumOption, ttlOption } from '../common/options.ts'
-import { forStdout } from '../common/terminal.ts'
 import { readValue } from './read-value.ts'
 
 interface PatchFlags {
@@ -35,7 +35,7 @@ export function registerPatch(program: CliCommand): void {
       const result = await client.patch(bucket, key, ops, { context, ttlSeconds, w })
       await print(
         { bucket, key, ...result },
-        () => `${forStdout(terminal, JSON.stringify(result.document))}\n`
+        () => `${printableJson(JSON.stringify(result.document))}\n`
       )
     })
 }

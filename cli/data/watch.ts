@@ -1,5 +1,6 @@
 import type { WatchEvent, WatchOptions } from '../../client/index.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
+import { printableJson } from '../common/format.ts'
 import { notify, type Terminal, tabbedLine } from '../common/terminal.ts'
 import { valueDocument } from './value-document.ts'
 
@@ -24,7 +25,7 @@ export function registerWatch(program: CliCommand): void {
       }
       for await (const event of client.watch(bucket, { prefix, values, initial, since, onRetry })) {
         await terminal.out(
-          `${options.json ? JSON.stringify(documentOf(event)) : lineOf(terminal, event)}\n`
+          `${options.json ? printableJson(JSON.stringify(documentOf(event))) : lineOf(terminal, event)}\n`
         )
         if (terminal.isOutClosed()) break
       }
