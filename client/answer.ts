@@ -1,6 +1,8 @@
 import { AnnealClientError, parseObject } from './client-error.ts'
 import type { HeaderMap, HttpResponse } from './transport.ts'
 
+export const minorityHeader = 'x-minority'
+
 /** A response. It is fully received, unless it has `chunks`. */
 export class Answer {
   readonly node: string
@@ -15,6 +17,11 @@ export class Answer {
     this.headers = headers
     this.body = body
     this.chunks = chunks
+  }
+
+  /** Whether the quorum `available` has found no majority for this response. */
+  get isMinority(): boolean {
+    return this.headers.has(minorityHeader)
   }
 
   text(): string {

@@ -1,4 +1,5 @@
 /** Translates a call into an operation of a batch, and its result into the response that the call would have got alone. */
+import { minorityHeader } from './answer.ts'
 import type { Call } from './call.ts'
 import { idempotencyKeyHeader } from './idempotency.ts'
 import type { BatchResultJson } from './results.ts'
@@ -63,6 +64,7 @@ export function responseOf(result: BatchResultJson): HttpResponse {
     'content-type': result.contentType,
     etag: result.etag,
     'x-revision': result.revision,
+    [minorityHeader]: result.minority && 'true',
     'x-deleted': result.deleted && 'true',
     'last-modified': lastModified && new Date(lastModified).toUTCString(),
     'x-expires': expires && new Date(expires).toUTCString()

@@ -18,12 +18,14 @@ import { jsonAdvice, lossIn, type NameIfJson } from './json.ts'
 import { type Lock, type LockOptions, lockOptions } from './lock.ts'
 import type { PatchOf } from './patch-types.ts'
 import { checkArgument, checkKeys, checkNoMore, checkOptions, kinds } from './requests.ts'
+import { markOf } from './results.ts'
 import { repeatUntil } from './retry.ts'
 import type {
   BucketProperties,
   CallOptions,
   Conditions,
   DeleteOptions,
+  Marked,
   PatchOperation,
   RangeOfKeys,
   Sibling
@@ -57,7 +59,10 @@ export interface BucketOptions<T> {
   readonly ttlSeconds?: number | undefined
 }
 
-export interface SiblingsBucketOptions<T> extends BucketOptions<T> {
+/** The options of a handle whose bucket is not consistent. `r` and `w` are the quorums of each call that names none. Default: those of the bucket. */
+export interface QuorumBucketOptions<T> extends BucketOptions<T>, Quorums {}
+
+export interface SiblingsBucketOptions<T> extends QuorumBucketOptions<T> {
   /**
    * Merges the values of concurrent writes, which come with the oldest first. It may get one value twice, or a value
    * beside the result of an earlier merge that includes it. So a union is a correct merge, and a sum is not.
@@ -71,7 +76,7 @@ export type HandleArguments<T, Options> =
   | [name: string, options: Options & { readonly schema: StandardSchema<T> }]
 
 /** A key with its value. */
-export interface Entry<T> {
+export interface Entry<T> extends Marked {
   readonly key: string
   readonly value: T
   /** The time of expiry in ISO 8601, or null if the value never expires. */
@@ -108,11 +113,26 @@ export interface PageOptions extends ListEntriesOptions {
   readonly cursor?: string | null | undefined
 }
 
-export interface EntryPage<E> {
+export interface EntryPage<E> extends Marked {
   readonly entries: readonly E[]
   /** Pass this with the same range to get the next page; null after the last page. */
   readonly cursor: string | null
 }
+
+/** The result of a handle's `patch`. */
+export interface PatchedDocument<T> extends Marked {
+  /**
+   * The document as the node of the patch has it, which may lack recent patches through other nodes. It is null if the node could not
+   * return it, or if it fails the schema. The patch has been applied in both cases.
+   */
+  readonly document: T | null
+  /** The time of expiry in ISO 8601, or null if the document never expires. */
+  readonly expires: string | null
+}
+
+/** An application's function of the type `Promise<void>` may return a patch, so the result counts as `void` too. */
+// biome-ignore lint/suspicious/noConfusingVoidType: `undefined` would leave no value of this type.
+type PatchResultOf<T> = PatchedDocument<T> & void
 
 export interface WriteOptions extends CallOptions {
   /** Seconds until the value expires; 0 means never. */
@@ -140,7 +160,7 @@ type Quorums<Name extends 'r' | 'w' = 'r' | 'w'> = Pick<DeleteOptions, Name>
 type IfMatch = Pick<Conditions, 'ifMatch'>
 
 /** The values of a key, of which there are several after concurrent writes. */
-interface Found {
+interface Found extends Marked {
   readonly key: string
   readonly context: string
   readonly siblings: readonly [Sibling, ...Sibling[]]
@@ -189,8 +209,10 @@ abstract class Bucket<T, E extends Entry<T>> {
   protected readonly ttlSeconds: number | undefined
   protected readonly parts: HandleParts
   protected readonly codec: ValueCodec<T>
+  readonly #quorums: Quorums
 
-  constructor(parts: HandleParts, { schema, ttlSeconds }: BucketOptions<T>) {
+  constructor(parts: HandleParts, { schema, ttlSeconds, r, w }: QuorumBucketOptions<T>) {
+    this.#quorums = { r, w }
     this.name = parts.name
     this.client = parts.client
     this.ttlSeconds = ttlSeconds
@@ -211,15 +233,16 @@ abstract class Bucket<T, E extends Entry<T>> {
     })
   }
 
-  /** Reads a key. Resolves with null if it has no value. */
+  /** Reads a key. Resolves with null if it has no value. Only `onMinority` can then tell that the read had no majority. */
   async get(key: string, options: CallOptions & Quorums<'r'> = {}): Promise<E | null> {
     checkKeys([key])
     checkOptions(options, ...getOptions)
-    const read = await this.client.get(this.name, key, options)
+    const read = await this.client.get(this.name, key, this.withQuorums(options, 'r'))
     await this.parts.checkType(this.type, read.kind !== 'missing').catch(onlyTransient)
     if (read.kind === 'missing') return null
     const [first, ...others] = read.kind === 'value' ? [read] : read.siblings
-    return first ? this.entryOf({ key, context: read.context, siblings: [first, ...others] }) : null
+    const found = { key, context: read.context, ...markOf(read.minority) }
+    return first ? this.entryOf({ ...found, siblings: [first, ...others] }) : null
   }
 
   /** Reads several keys side by side. The results are in the order of the keys, and are no snapshot. */
@@ -241,7 +264,7 @@ abstract class Bucket<T, E extends Entry<T>> {
   async *list(options: ListEntriesOptions = {}): AsyncGenerator<E, void> {
     checkOptions(options, 'onInvalid', ...rangeOptions, ...callOptions)
     await this.parts.checkType(this.type, true).catch(onlyTransient)
-    let { onInvalid, ...range } = options
+    let { onInvalid, ...range } = this.withQuorums(options, 'r')
     for (;;) {
       let skipped = 0
       let last = ''
@@ -264,7 +287,12 @@ abstract class Bucket<T, E extends Entry<T>> {
   /** Returns up to `limit` entries, by default 100. Only the last page has fewer. Errors: those of `list`. */
   async page(options: PageOptions = {}): Promise<EntryPage<E>> {
     checkArgument('the options', options, kinds.object)
-    const { cursor: given, onInvalid, limit = entriesPerPage, ...range } = options
+    const {
+      cursor: given,
+      onInvalid,
+      limit = entriesPerPage,
+      ...range
+    } = this.withQuorums(options, 'r')
     checkOptions(
       { ...options, cursor: given ?? undefined },
       'cursor',
@@ -275,6 +303,7 @@ abstract class Bucket<T, E extends Entry<T>> {
     await this.parts.checkType(this.type, true).catch(onlyTransient)
     const entries: E[] = []
     let cursor = given ?? null
+    let isMinority = false
     do {
       const rest = { limit: limit - entries.length, cursor: cursor ?? undefined, values: true }
       const page = await this.client.list(this.name, { ...range, ...rest })
@@ -283,14 +312,22 @@ abstract class Bucket<T, E extends Entry<T>> {
         if (entry !== undefined) entries.push(entry)
       }
       cursor = page.cursor
+      isMinority ||= page.minority === true
     } while (cursor !== null && entries.length < limit)
-    return { entries, cursor }
+    return { entries, cursor, ...markOf(isMinority) }
   }
 
-  /** Deletes the keys with a prefix. `AnnealClient.deletePrefix` has the rules. */
+  /** Deletes the keys with a prefix. `AnnealClient.deletePrefix` has the rules, so a handle's default of `available` does not apply. */
   async deletePrefix(prefix: string, options: DeletePrefixOptions = {}): Promise<DeletedKeys> {
     await this.parts.checkType(this.type, true).catch(onlyTransient)
-    return this.client.deletePrefix(this.name, prefix, options)
+    checkArgument('the options', options, kinds.object)
+    const quorumOf = (name: 'r' | 'w') =>
+      options[name] ?? (this.#quorums[name] === 'available' ? undefined : this.#quorums[name])
+    return this.client.deletePrefix(this.name, prefix, {
+      ...options,
+      r: quorumOf('r'),
+      w: quorumOf('w')
+    })
   }
 
   /** Yields the present keys, then `synced`, and then each change. `AnnealClient.watch` has the rules. Errors: also those of `list`. */
@@ -375,8 +412,9 @@ abstract class Bucket<T, E extends Entry<T>> {
     )
   }
 
-  protected async plainEntryOf({ key, siblings }: Found): Promise<Entry<T>> {
-    return { key, value: await this.oneValueOf(key, siblings), expires: siblings[0].expires }
+  protected async plainEntryOf({ key, siblings, minority }: Found): Promise<Entry<T>> {
+    const value = await this.oneValueOf(key, siblings)
+    return { key, value, expires: siblings[0].expires, ...markOf(minority) }
   }
 
   /**
@@ -418,7 +456,10 @@ abstract class Bucket<T, E extends Entry<T>> {
     checkKeys([key])
     const next = async (values: readonly Sibling[]) =>
       updater(values.length === 0 ? undefined : await this.oneValueOf(key, values))
-    return (await this.change(key, next, options)).value as Updated<T, Result>
+    return (await this.change(key, next, this.withQuorums(options, 'r', 'w'))).value as Updated<
+      T,
+      Result
+    >
   }
 
   /** Stores a value, with the handle's time to live unless the options name another. Resolves with its ETag. */
@@ -429,15 +470,31 @@ abstract class Bucket<T, E extends Entry<T>> {
   ): Promise<string> {
     checkKeys([key])
     const text = await this.codec.encode(key, value)
-    const all = { ...this.withTtl(options), contentType, bucketType: this.type }
+    const all = {
+      ...this.withTtl(this.withQuorums(options, 'w')),
+      contentType,
+      bucketType: this.type
+    }
     return (await this.write(() => this.client.put(this.name, key, text, all))).etag
   }
 
   protected async remove(key: string, options: DeleteOptions): Promise<void> {
     checkKeys([key])
     await this.write(() =>
-      this.client.delete(this.name, key, { ...options, bucketType: this.type })
+      this.client.delete(this.name, key, {
+        ...this.withQuorums(options, 'r', 'w'),
+        bucketType: this.type
+      })
     )
+  }
+
+  /** Adds the handle's quorums with these names, unless the options have their own. */
+  protected withQuorums<Options extends CallOptions & Quorums>(
+    options: Options,
+    ...names: readonly ('r' | 'w')[]
+  ): Options {
+    const quorums = names.map((name) => [name, options[name] ?? this.#quorums[name]])
+    return { ...options, ...Object.fromEntries(quorums) }
   }
 
   protected withTtl<Options extends WriteOptions>(options: Options): Options {
@@ -611,16 +668,19 @@ export class LwwBucket<T> extends Bucket<T, Entry<T>> {
   }
 }
 
-/** A bucket of documents whose concurrent changes merge. Its schema checks only what is read. */
+/** A bucket of documents whose concurrent changes merge. Its schema checks only what is read, and fails no patch. */
 export class CrdtBucket<T> extends Bucket<T, Entry<T>> {
   readonly type = 'crdt'
 
-  /** Applies operations to a document, all or none. Their paths and values follow the handle's type. The handle's time to live applies only to a new document. */
+  /**
+   * Applies operations to a document, all or none, and resolves with the document. Their paths and values follow the handle's type. The
+   * handle's time to live applies only to a new document.
+   */
   async patch(
     key: string,
     ops: readonly PatchOf<T>[],
     options: WriteOptions & Quorums<'w'> = {}
-  ): Promise<void> {
+  ): Promise<PatchResultOf<T>> {
     checkOptions(options, ...writeOptions, 'context')
     checkArgument('the operations', ops, kinds.array)
     checkKeys([key])
@@ -629,8 +689,19 @@ export class CrdtBucket<T> extends Bucket<T, Entry<T>> {
       throw this.codec.invalid(key, `cannot be patched, because ${loss}: ${jsonAdvice}`)
     const untyped = ops as readonly unknown[] as readonly PatchOperation[]
     const isDefault = options.ttlSeconds === undefined && this.ttlSeconds !== undefined
-    const all = isDefault ? { ...this.withTtl(options), keepTtl: true } : options
-    await this.write(() => this.client.patch(this.name, key, untyped, all))
+    const given = this.withQuorums(options, 'w')
+    const all = isDefault ? { ...this.withTtl(given), keepTtl: true } : given
+    const written = await this.write(() => this.client.patch(this.name, key, untyped, all))
+    // An error would make the caller repeat a patch that has been applied.
+    const document =
+      written.document &&
+      (await this.codec.decode(key, JSON.stringify(written.document)).catch(() => null))
+    const result: PatchedDocument<T> = {
+      document,
+      expires: written.expires,
+      ...markOf(written.minority)
+    }
+    return result as PatchResultOf<T>
   }
 
   protected entryOf(found: Found): Promise<Entry<T>> {
@@ -666,7 +737,7 @@ export class SiblingsBucket<T> extends Bucket<T, ResolvedEntry<T>> {
     checkKeys([key])
     // The resolver could hide a part of the value that JSON would change.
     const text = await this.codec.encode(key, value)
-    const { replacing, ...rest } = options
+    const { replacing, ...rest } = this.withQuorums(options, 'w')
     try {
       if (replacing) return await this.#replace(key, text, replacing, rest)
     } catch (thrown) {

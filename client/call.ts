@@ -12,6 +12,9 @@ export interface Call {
   /** The time that the server may take. */
   readonly serverTimeoutMs?: number | undefined
   readonly signal?: AbortSignal | undefined
+  readonly onMinority?: (() => void) | undefined
+  /** Whether the call is a write with the quorum `available`. It fails early at a silent node, so that the next call can go to another. */
+  readonly isAvailableWrite?: boolean
   /** Whether the call may be sent again although a node may have applied it. Default: true for GET and HEAD. */
   readonly isSafeToRetry?: boolean
   /**

@@ -43,6 +43,8 @@ export class AnnealClientError extends Error {
   readonly sent: boolean
   /** Whether the call was a write that may have taken effect, or may still do so. */
   mayBeApplied = false
+  /** Whether the error had no majority. A failed condition may then rest on an old value. */
+  minority: boolean
   /** The wait that the response has asked for in `Retry-After`, or 0. */
   retryAfterMs = 0
 
@@ -54,6 +56,7 @@ export class AnnealClientError extends Error {
     this.node = node
     this.problem = problem
     this.sent = sent
+    this.minority = problem['minority'] === true
   }
 
   /** Whether the same call may succeed later. Check `mayBeApplied` before repeating a write. */
@@ -123,6 +126,17 @@ export class AnnealClientError extends Error {
       key
     }
     return new AnnealClientError('', problem, true)
+  }
+
+  /** Reports a marked answer to a call that needs a majority. */
+  static noMajority(node: string, detail: string): AnnealClientError {
+    const problem: Problem = {
+      code: 'quorum_unavailable',
+      title: 'Quorum unavailable',
+      detail,
+      status: 503
+    }
+    return new AnnealClientError(node, problem, true)
   }
 
   /** Reports an invalid argument. */

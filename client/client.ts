@@ -6,6 +6,7 @@ import {
   type HandleArguments,
   type HandleParts,
   LwwBucket,
+  type QuorumBucketOptions,
   SiblingsBucket,
   type SiblingsBucketOptions
 } from './buckets.ts'
@@ -55,12 +56,14 @@ import {
   segment,
   withQuery
 } from './requests.ts'
+import { markOf } from './results.ts'
 import { retryForMsDefault } from './retry.ts'
 import type {
   BucketProperties,
   BucketSize,
   BucketSummary,
   CallOptions,
+  Marked,
   NodeIdentity
 } from './types.ts'
 import {
@@ -106,20 +109,20 @@ export class AnnealClient extends DataClient {
   /** Returns a handle of a bucket in which the last write wins. */
   lwwBucket<T>(
     ...[name, options = {}]:
-      | HandleArguments<T, BucketOptions<T>>
+      | HandleArguments<T, QuorumBucketOptions<T>>
       | [name: NameIfJson<T>, options?: undefined]
   ): LwwBucket<T> {
-    checkOptions(options, 'schema', 'ttlSeconds')
+    checkOptions(options, 'schema', 'ttlSeconds', 'r', 'w')
     return new LwwBucket(this.#handleParts(name), options)
   }
 
   /** Returns a handle of a bucket of documents, whose concurrent changes merge. */
   crdtBucket<T>(
     ...[name, options = {}]:
-      | HandleArguments<T, BucketOptions<T>>
+      | HandleArguments<T, QuorumBucketOptions<T>>
       | [name: NameIfJson<T>, options?: undefined]
   ): CrdtBucket<T> {
-    checkOptions(options, 'schema', 'ttlSeconds')
+    checkOptions(options, 'schema', 'ttlSeconds', 'r', 'w')
     return new CrdtBucket(this.#handleParts(name), options)
   }
 
@@ -127,7 +130,7 @@ export class AnnealClient extends DataClient {
   siblingsBucket<T>(
     ...[name, options]: HandleArguments<T, SiblingsBucketOptions<T>>
   ): SiblingsBucket<T> {
-    checkOptions(options, 'schema', 'ttlSeconds', 'resolve')
+    checkOptions(options, 'schema', 'ttlSeconds', 'r', 'w', 'resolve')
     return new SiblingsBucket(this.#handleParts(name), options)
   }
 
@@ -277,14 +280,16 @@ export class AnnealClient extends DataClient {
 
   /**
    * Changes the named properties of a bucket, and returns all of them. Null restores a default. Another `type` fails with
-   * `bucket_not_empty` if the bucket has keys.
+   * `bucket_not_empty` if the bucket has keys. Properties that the bucket already has need no majority, and the result then has the mark.
    */
   async setBucket(
     bucket: string,
     properties: Partial<BucketProperties>
-  ): Promise<BucketProperties> {
+  ): Promise<BucketProperties & Marked> {
     checkArgument('the properties', properties, kinds.object)
-    return this.#bucketProperties(call('PATCH', bucketPath(bucket), properties))
+    // The result of an earlier call may be passed again.
+    const named = { ...properties, minority: undefined }
+    return this.#bucketProperties(call('PATCH', bucketPath(bucket), named))
   }
 
   /** Deletes all keys and properties of a bucket, in a time that does not depend on its size. Needs the role `admin`. */
@@ -523,7 +528,7 @@ export class AnnealClient extends DataClient {
 
   /** Returns the node's Merkle trees. `verify` recomputes them from all rows first, so pass a long `timeoutMs` with it. */
   async trees(
-    options: Omit<CallOptions, 'sloppy'> & { verify?: boolean } = {}
+    options: Pick<CallOptions, 'timeoutMs' | 'signal'> & { verify?: boolean } = {}
   ): Promise<readonly TreeStatus[]> {
     checkOptions(options, 'verify', 'timeoutMs', 'signal')
     const path = withQuery('/admin/trees', { verify: options.verify })
@@ -531,9 +536,9 @@ export class AnnealClient extends DataClient {
   }
 
   /** Sends a call on a bucket, and returns only the properties from its answer. */
-  async #bucketProperties(request: Call): Promise<BucketProperties> {
-    const { type, ttl, r, w, maxKeys, maxBytes } = await this.caller.json<BucketProperties>(
-      request,
+  async #bucketProperties(request: Call): Promise<BucketProperties & Marked> {
+    const answer = await this.caller.call(request)
+    const { type, ttl, r, w, maxKeys, maxBytes } = answer.json<BucketProperties>(
       'type',
       'ttl',
       'r',
@@ -543,7 +548,7 @@ export class AnnealClient extends DataClient {
     // A quota that is not set is absent from the result.
     if (maxKeys) properties = { ...properties, maxKeys }
     if (maxBytes) properties = { ...properties, maxBytes }
-    return properties
+    return { ...properties, ...markOf(answer.isMinority) }
   }
 }
 

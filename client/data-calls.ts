@@ -22,6 +22,7 @@ import type {
   IncrementOptions,
   ListOptions,
   PutOptions,
+  Quorum,
   RangeOptions,
   ReadOptions
 } from './types.ts'
@@ -42,7 +43,7 @@ interface KeyCall extends Call {
 }
 
 /** The names of the options that every call accepts. The lists below add those of each kind of call. */
-export const callOptions = ['sloppy', 'timeoutMs', 'signal'] as const
+export const callOptions = ['sloppy', 'timeoutMs', 'signal', 'onMinority'] as const
 export const writeOptions = ['r', 'w', 'context', 'ifMatch', 'ifNoneMatch', 'bucketType'] as const
 export const touchOptions = ['ifMatch', 'ifNoneMatch', 'ttlSeconds'] as const
 const putOptions = [
@@ -86,7 +87,20 @@ export function keyCall(
   const keyPath = `/kv/${segment('bucket', bucket)}/${segment('key', key)}`
   const path = withQuery(action === undefined ? keyPath : `${keyPath}/${action}`, query)
   const idempotency = methodsWithReceipts.includes(method) ? 'supported' : undefined
-  return { method, path, key: { bucket, name: key }, headers, idempotency, ...callLimits(options) }
+  return {
+    method,
+    path,
+    key: { bucket, name: key },
+    headers,
+    idempotency,
+    isAvailableWrite: w === 'available',
+    ...callLimits(options)
+  }
+}
+
+/** Returns the quorum of the read before a write. A write that is to stay available must not fail at its read. */
+export function readQuorumOf({ r, w }: Pick<PutOptions, 'r' | 'w'>): Quorum | undefined {
+  return r ?? (w === 'available' ? w : undefined)
 }
 
 /** Builds a read of one key. It accepts the answers for siblings and for a missing key. */
@@ -136,7 +150,12 @@ export function batchCall(operations: readonly BatchOperation[], options: BatchO
     r: options.r,
     w: options.w
   })
-  return { ...call('POST', path, { ops }), isSafeToRetry, ...callLimits(options) }
+  return {
+    ...call('POST', path, { ops }),
+    isSafeToRetry,
+    isAvailableWrite: options.w === 'available',
+    ...callLimits(options)
+  }
 }
 
 export function listCall(bucket: string, options: ListOptions): Call {

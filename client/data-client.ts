@@ -177,7 +177,8 @@ export class DataClient {
 
   /**
    * Deletes the keys with a prefix, page by page. It spares a key that is written after it was listed. It repeats a request for
-   * 30 seconds after transient errors, and after an error it may be called again.
+   * 30 seconds after transient errors, and after an error it may be called again. An answer without a majority ends it with
+   * `quorum_unavailable`, unless the call itself names the quorum `available`.
    */
   deletePrefix(
     bucket: string,
@@ -198,6 +199,7 @@ export class DataClient {
       const { results } = answer.json<{ results: readonly BatchResultJson[] }>('results')
       // A node that is cut off answers a batch with 200, and fails its operations.
       if (results.some(isUnavailable)) this.caller.avoid(answer.node)
+      if (results.some(({ minority }) => minority)) options.onMinority?.()
       return results.map(batchResultOf)
     }
     const results = await send()

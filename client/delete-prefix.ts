@@ -1,7 +1,8 @@
 /** Deletes the keys with a prefix, in a loop over listings and batches. */
 import { AnnealClientError } from './client-error.ts'
-import { callOptions } from './data-calls.ts'
+import { callOptions, readQuorumOf } from './data-calls.ts'
 import { checkArgument, checkOptions, kinds } from './requests.ts'
+import { markOf } from './results.ts'
 import { retry } from './retry.ts'
 import type {
   BatchOperation,
@@ -9,11 +10,12 @@ import type {
   BatchResult,
   KeyDetails,
   ListOptions,
-  ListResult
+  ListResult,
+  Marked
 } from './types.ts'
 
 /** The keys that a delete by prefix has listed. */
-export interface DeletedKeys {
+export interface DeletedKeys extends Marked {
   readonly deleted: number
   /** The keys that still have a value, because they were written after they were listed. */
   readonly spared: number
@@ -52,13 +54,19 @@ export async function deletePrefix(
       'the prefix is empty: name one, or drop the bucket, which deletes all its keys'
     )
   checkOptions(options, ...callOptions, 'r', 'w', 'onProgress')
-  const { onProgress, w, ...reading } = options
+  const { onProgress, w, ...given } = options
+  let isMinority = false
+  const onMinority = () => {
+    isMinority = true
+    options.onMinority?.()
+  }
+  const reading = { ...given, r: readQuorumOf(options), onMinority }
   let total: DeletedKeys = { deleted: 0, spared: 0 }
   let hasBegun = false
   try {
     for (let cursor: string | undefined; ;) {
       const range = { ...reading, prefix, limit: keysPerPage }
-      const page = await retry(() => client.list(bucket, { ...range, cursor, details: true }))
+      const page = await readPage(client, bucket, { ...range, cursor, details: true })
       const operations = (page.details ?? []).map((listed) => deleteOf(bucket, listed))
       if (operations.length > 0) {
         hasBegun = true
@@ -69,13 +77,24 @@ export async function deletePrefix(
         total = { deleted: total.deleted + deleted, spared: total.spared + spared }
         onProgress?.(total)
       }
-      if (page.cursor === null) return total
+      if (page.cursor === null) return { ...total, ...markOf(isMinority) }
       cursor = page.cursor
     }
   } catch (error) {
     if (error instanceof AnnealClientError) error.mayBeApplied ||= hasBegun
     throw error
   }
+}
+
+/**
+ * Reads a page. If a default of `available` has given it the mark, it may lack keys, so it is read again with a majority. That second
+ * read is not retried: the node has just said that it has none.
+ */
+async function readPage(client: Calls, bucket: string, options: ListOptions): Promise<ListResult> {
+  if (options.r === 'available') return retry(() => client.list(bucket, options))
+  const unmarked = { ...options, onMinority: undefined }
+  const page = await retry(() => client.list(bucket, unmarked))
+  return page.minority ? client.list(bucket, { ...unmarked, r: 'quorum' }) : page
 }
 
 /**
@@ -93,7 +112,7 @@ async function countLeft(
   const listed = new Set(keys)
   let left = 0
   for (let { cursor } = options; ;) {
-    const page = await retry(() => client.list(bucket, { ...options, cursor }))
+    const page = await readPage(client, bucket, { ...options, cursor })
     left += page.keys.filter((key) => listed.has(key)).length
     if (page.cursor === null || byteStringOf(page.keys.at(-1)) >= last) return left
     cursor = page.cursor
@@ -116,17 +135,24 @@ function deleteOf(bucket: string, { key, context, etag, revision }: KeyDetails):
 }
 
 /** Sends a batch, and repeats those of its operations that fail with a transient error. */
-function runAll(
+async function runAll(
   client: Calls,
   all: readonly BatchOperation[],
   options: BatchOptions
 ): Promise<void> {
   let open = all
-  return retry(async () => {
+  let isMinority = false
+  await retry(async () => {
     const results = await client.batch(open, options)
+    isMinority ||= results.some(({ minority }) => minority)
     const failed = results.map((result) => (finalStatuses.includes(result.status) ? null : result))
     open = open.filter((_, i) => failed[i] !== null)
     const failure = failed.find((result) => result !== null)
     if (failure) throw AnnealClientError.fromResult(client.nodes[0] ?? '', failure)
   })
+  if (isMinority && options.r !== 'available' && options.w !== 'available')
+    throw AnnealClientError.noMajority(
+      client.nodes[0] ?? '',
+      'some deletes have reached no majority of their replicas, so other nodes may still show those keys: call again when the replicas are reachable'
+    )
 }

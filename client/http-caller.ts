@@ -137,7 +137,11 @@ export class HttpCaller {
    * from its peers, it may be outdated, so the call is sent again to the next node.
    */
   async call(call: Call): Promise<Answer> {
-    const answer = await this.#failOver(call)
+    const answer = await this.#failOver(call).catch((thrown: unknown) => {
+      if (thrown instanceof AnnealClientError && thrown.minority) call.onMinority?.()
+      throw thrown
+    })
+    if (answer.isMinority) call.onMinority?.()
     if (!answer.headers.has('x-cut-off')) return answer
     this.avoid(answer.node)
     return this.#failOver(call)
@@ -225,7 +229,8 @@ export class HttpCaller {
     const isDueToNode = isUnavailable(error) || mayHaveLeft
     // Later calls avoid this node, even if this call cannot be retried.
     // An abort after the request was sent counts too, because callers often use a signal as a shorter timeout.
-    if (isDueToNode || (error.code === 'aborted' && error.sent)) this.avoid(route.node)
+    if (error.code === 'quorum_unavailable') this.#table.avoidAsCutOff(route.node)
+    else if (isDueToNode || (error.code === 'aborted' && error.sent)) this.avoid(route.node)
     return isDueToNode
   }
 
@@ -250,7 +255,7 @@ export class HttpCaller {
     const hasKey = call.idempotency === 'first attempt' || call.idempotency === 'repeat'
     const mayLeaveSilentNode = hasKey
       ? route.hasOtherNode
-      : mayTryAnother && route.hasUsableNodeLeft
+      : (mayTryAnother || call.isAvailableWrite === true) && route.hasAnsweringNodeLeft
     // The calls of a batch share a time limit, which only first attempts have in common.
     const batcher = call.key !== undefined && route.isFirstAttempt ? this.#batcher : null
     const headers = this.#credentials()
@@ -275,6 +280,7 @@ export class HttpCaller {
       return answer
     }
     const error = AnnealClientError.fromAnswer(node, answer.status, answer.text())
+    error.minority ||= answer.isMinority
     const retryAfterSeconds = Number(answer.headers.get('retry-after'))
     error.retryAfterMs = Number.isNaN(retryAfterSeconds) ? 0 : 1000 * retryAfterSeconds
     throw error
@@ -372,9 +378,9 @@ class Route {
     return this.#findUntried() === undefined
   }
 
-  get hasUsableNodeLeft(): boolean {
+  get hasAnsweringNodeLeft(): boolean {
     const next = this.#findUntried()
-    return next !== undefined && !this.#table.isAvoided(next)
+    return next !== undefined && this.#table.isAnswering(next)
   }
 
   get hasOtherNode(): boolean {

@@ -16,6 +16,8 @@ export type {
   ListEntriesOptions,
   LwwBucket,
   PageOptions,
+  PatchedDocument,
+  QuorumBucketOptions,
   ResolvedEntry,
   RevisedEntry,
   SiblingsBucket,

@@ -39,6 +39,8 @@ interface Address {
   members: readonly Member[]
   /** Whether the address has failed, or is new, and has not passed a check since. */
   isAvoided: boolean
+  /** Whether an avoided address still answers. Its node then lacks a majority or is slow, and can serve the quorum `available`. */
+  isCutOff: boolean
   isChecking: boolean
   /** Whether the expected member has ever answered there. */
   hasAnswered: boolean
@@ -120,6 +122,11 @@ export class NodeTable {
     return this.#find(node)?.isAvoided ?? false
   }
 
+  /** Whether a node is usable, or at least answers. */
+  isAnswering(node: string): boolean {
+    return !this.isAvoided(node) || this.#find(node)?.isCutOff === true
+  }
+
   /** Returns the partition of a key, or null while routing is off. */
   partitionOf(bucket: string, key: string): number | null {
     return this.#partitionOf?.(bucket, key, this.#partitions.length) ?? null
@@ -128,21 +135,30 @@ export class NodeTable {
   /** Returns the base URLs in the order in which a call tries them. `partition` is null for a call without a key. */
   order(partition: number | null): readonly string[] {
     const replicas = partition === null ? [] : (this.#partitions[partition] ?? [])
-    const preferred = [
+    const candidates = [
       ...replicas,
       ...this.#given.filter((address) => this.#isAtHome(address)),
       ...this.#learnt,
       ...this.#given
-    ].filter(isUsable)
+    ]
+    const preferred = candidates.filter(isUsable)
+    // In a partition, a node without a majority may be the only one that the client reaches.
+    const cutOff = candidates.filter(({ isAvoided, isCutOff }) => isAvoided && isCutOff)
     // The address that has just failed comes last, so that calls take turns when no address is usable.
     const lastResort = [...this.#given].sort((one, other) => one.checkAtMs - other.checkAtMs)
-    return [...new Set([...preferred, ...lastResort])].map(({ url }) => url)
+    return [...new Set([...preferred, ...cutOff, ...lastResort])].map(({ url }) => url)
   }
 
   /** Keeps calls away from a node until it has passed a check. */
   avoid(node: string): void {
     const address = this.#find(node)
-    if (address !== undefined) setAside(address)
+    if (address !== undefined) setAside(address, { isCutOff: false })
+  }
+
+  /** Like `avoid`, for a node that has missed a quorum. Calls still prefer it to the nodes that do not answer. */
+  avoidAsCutOff(node: string): void {
+    const address = this.#find(node)
+    if (address !== undefined) setAside(address, { isCutOff: true })
   }
 
   /** Makes an avoided node usable, because it has served a call. Its proxy may never pass a check on. */
@@ -261,7 +277,7 @@ export class NodeTable {
     const isExpected = answer !== null && this.#isExpectedAt(address, answer)
     address.hasAnswered ||= isExpected
     if (isExpected && answer.status === 200) address.isAvoided = false
-    else if (address.isAvoided) setAside(address)
+    else if (address.isAvoided) setAside(address, { isCutOff: isExpected })
   }
 
   /** Any node may answer at a given address. At a learnt one, it must be the member of this cluster that advertises it. */
@@ -277,6 +293,7 @@ function uncheckedAddress(url: string): Address {
     url,
     members: [],
     isAvoided: true,
+    isCutOff: false,
     isChecking: false,
     hasAnswered: false,
     delayMs: 0,
@@ -293,8 +310,9 @@ function isUsable({ isAvoided, members }: Address): boolean {
 }
 
 /** Avoids an address, and doubles the delay before its next check. */
-function setAside(address: Address): void {
+function setAside(address: Address, { isCutOff }: Pick<Address, 'isCutOff'>): void {
   address.isAvoided = true
+  address.isCutOff = isCutOff
   const delayMsMax = address.hasAnswered ? recheckMs : recheckSilentMsMax
   address.delayMs = Math.min(Math.max(2 * address.delayMs, recheckMs), delayMsMax)
   address.checkAtMs = performance.now() + address.delayMs

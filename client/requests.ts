@@ -31,7 +31,7 @@ const optionKinds: readonly (readonly [string, Kind])[] = [
   ['local all force verify redis details onlySeen', kinds.flag],
   ['prefix start end cursor since contentType holder sibling ifRange bucketType', kinds.text],
   ['timeoutMs retryForMs ttlSeconds ttlSecondsIfNew waitSeconds seconds limit', kinds.amount],
-  ['onRetry onInvalid onProgress moreNodes resolve', kinds.function],
+  ['onRetry onInvalid onProgress onMinority moreNodes resolve', kinds.function],
   ['context', kinds.textOrNull],
   ['command', kinds.array],
   ['settings tls', kinds.object],
@@ -94,9 +94,10 @@ export function checkOptions(options: object, ...known: readonly string[]): void
 
 export function callLimits({
   timeoutMs,
-  signal
-}: CallOptions): Pick<Call, 'serverTimeoutMs' | 'signal'> {
-  return { serverTimeoutMs: timeoutMs, signal }
+  signal,
+  onMinority
+}: CallOptions): Pick<Call, 'serverTimeoutMs' | 'signal' | 'onMinority'> {
+  return { serverTimeoutMs: timeoutMs, signal, onMinority }
 }
 
 /** A call with an optional JSON body. */

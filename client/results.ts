@@ -8,6 +8,7 @@ import type {
   KeyDetails,
   ListedItem,
   ListResult,
+  Marked,
   MissingResult,
   RangeResult,
   Sibling,
@@ -28,7 +29,7 @@ type ItemJson = SiblingJson & {
   readonly siblings?: readonly SiblingJson[]
 }
 
-export interface PageJson {
+export interface PageJson extends Marked {
   readonly keys: readonly string[]
   readonly cursor?: string | null
   readonly items?: readonly ItemJson[]
@@ -38,12 +39,26 @@ export interface PageJson {
 type DetailsJson = Omit<SiblingJson, 'value'> &
   Pick<KeyDetails, 'key' | 'size' | 'siblings'> & { readonly context: string | null }
 
-export function listResultOf({ keys, cursor = null, items, details }: PageJson): ListResult {
+/** Returns the mark as the fields of a result. A result without the mark has no such field. */
+export function markOf(isMinority: boolean | undefined): Marked {
+  return isMinority ? { minority: true } : {}
+}
+
+/** Each key has the mark of its page, because an iteration shows no pages. */
+export function listResultOf({
+  keys,
+  cursor = null,
+  items,
+  details,
+  minority
+}: PageJson): ListResult {
+  const mark = markOf(minority)
   return {
     keys,
     cursor,
-    ...(items && { items: items.map(itemOf) }),
-    ...(details && { details: details.map(detailsOf) })
+    ...mark,
+    ...(items && { items: items.map((item) => ({ ...itemOf(item), ...mark })) }),
+    ...(details && { details: details.map((one) => ({ ...detailsOf(one), ...mark })) })
   }
 }
 
@@ -64,23 +79,26 @@ function itemOf(item: ItemJson): ListedItem {
 export function getResultOf(answer: Answer): GetResult {
   if (answer.status === 404) return missingResultOf(answer)
   const context = contextOf(answer)
+  const mark = markOf(answer.isMinority)
   if (answer.status !== 300)
     return withDecoders({
       kind: 'value',
       context,
+      ...mark,
       ...valueInfo(answer.headers),
       value: answer.body
     })
   const { siblings } = answer.json<{ readonly siblings: readonly SiblingJson[] }>('siblings')
-  return { kind: 'siblings', context, siblings: siblings.map(siblingOf) }
+  return { kind: 'siblings', context, siblings: siblings.map(siblingOf), ...mark }
 }
 
 export function headResultOf(answer: Answer): HeadResult {
   if (answer.status === 404) return missingResultOf(answer)
   const context = contextOf(answer)
-  if (answer.status === 300) return { kind: 'siblings', context }
+  const mark = markOf(answer.isMinority)
+  if (answer.status === 300) return { kind: 'siblings', context, ...mark }
   const size = Number(answer.headers.get('content-length'))
-  return { kind: 'value', context, size, ...valueInfo(answer.headers) }
+  return { kind: 'value', context, size, ...valueInfo(answer.headers), ...mark }
 }
 
 export function rangeResultOf(answer: Answer): RangeResult {
@@ -101,12 +119,13 @@ function missingResultOf(answer: Answer): MissingResult {
     kind: 'missing',
     deleted: answer.headers.get('x-deleted') === 'true',
     context,
-    ...revisionField(revision)
+    ...revisionField(revision),
+    ...markOf(answer.isMinority)
   }
 }
 
 /** The result of one operation of a batch. */
-export interface BatchResultJson extends Partial<SiblingJson> {
+export interface BatchResultJson extends Partial<SiblingJson>, Marked {
   readonly status: number
   readonly code?: string
   readonly context?: string | null
@@ -142,7 +161,8 @@ export function writeResultOf(answer: Answer): WriteResult {
     context: contextOf(answer),
     etag,
     expires,
-    ...revisionField(answer.headers.get('x-revision'))
+    ...revisionField(answer.headers.get('x-revision')),
+    ...markOf(answer.isMinority)
   }
 }
 

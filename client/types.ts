@@ -6,6 +6,12 @@ export interface Revised {
   readonly revision?: bigint
 }
 
+/** A result that may have come from fewer replicas than a majority. */
+export interface Marked {
+  /** Present if the quorum `available` has found no majority. The result then promises only what the quorum `one` does. */
+  readonly minority?: true
+}
+
 /** The metadata of a value. */
 export interface ValueInfo extends Revised {
   readonly contentType: string
@@ -36,25 +42,30 @@ export interface Sibling extends ValueInfo, Value {}
  * with the context resolves them.
  */
 export type GetResult =
-  | ({ readonly kind: 'value'; readonly context: string } & Sibling)
-  | { readonly kind: 'siblings'; readonly siblings: readonly Sibling[]; readonly context: string }
+  | ({ readonly kind: 'value'; readonly context: string } & Sibling & Marked)
+  | ({
+      readonly kind: 'siblings'
+      readonly siblings: readonly Sibling[]
+      readonly context: string
+    } & Marked)
   | MissingResult
 
 /** The result of `head`. It is like GetResult, with the `size` in bytes in the place of the value. */
 export type HeadResult =
-  | ({ readonly kind: 'value'; readonly context: string; readonly size: number } & ValueInfo)
-  | { readonly kind: 'siblings'; readonly context: string }
+  | ({ readonly kind: 'value'; readonly context: string; readonly size: number } & ValueInfo &
+      Marked)
+  | ({ readonly kind: 'siblings'; readonly context: string } & Marked)
   | MissingResult
 
 /** The result of a read of a key that has no value. A deleted key still has a context. */
-export interface MissingResult extends Revised {
+export interface MissingResult extends Revised, Marked {
   readonly kind: 'missing'
   readonly deleted: boolean
   readonly context: string | null
 }
 
 /** The result of a write. Pass `context` to the next write of the key. */
-export interface WriteResult extends Revised {
+export interface WriteResult extends Revised, Marked {
   readonly context: string
   readonly etag: string
   /** When the written value expires, in ISO 8601 and whole seconds, or null if it never does. */
@@ -73,6 +84,8 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined
   /** Aborts the call. This does not undo a write. */
   readonly signal?: AbortSignal | undefined
+  /** Is called for each answer that has the mark `minority`. It also serves the calls whose result has no room for the mark, such as null. */
+  readonly onMinority?: (() => void) | undefined
 }
 
 /** The options of a read. `r` is the number of replicas that must answer. */
@@ -208,7 +221,7 @@ export interface NewSibling extends Pick<PutOptions, 'contentType' | 'meta'> {
  * The result of one batch operation. A get has a value with status 200 and siblings with status 300. A failed operation
  * has `code` and `detail`.
  */
-export interface BatchResult extends Partial<Sibling> {
+export interface BatchResult extends Partial<Sibling>, Marked {
   readonly status: number
   readonly context?: string | null
   readonly siblings?: readonly Sibling[]
@@ -280,7 +293,7 @@ export interface ListOptions extends RangeOfKeys {
 }
 
 /** A listed key without its values. Siblings have the attributes of the latest one, and the expiry of the one that lives longest. */
-export interface KeyDetails extends ValueInfo {
+export interface KeyDetails extends ValueInfo, Marked {
   readonly key: string
   readonly context: string
   /** The bytes of all siblings. Null for a document whose stored state has more than 4 KiB. */
@@ -290,14 +303,14 @@ export interface KeyDetails extends ValueInfo {
 }
 
 /** A listed key with its values. It has more than one after concurrent writes. */
-export interface ListedItem {
+export interface ListedItem extends Marked {
   readonly key: string
   readonly context: string
   readonly siblings: readonly [Sibling, ...Sibling[]]
 }
 
 /** One page of a listing. */
-export interface ListResult {
+export interface ListResult extends Marked {
   readonly keys: readonly string[]
   /** The keys with their values. It is present only with the option `values`. */
   readonly items?: readonly ListedItem[]

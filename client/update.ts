@@ -1,9 +1,11 @@
 /** Updates a key by reading, merging and writing, with retries. docs/internals/requests.md#repeats-by-a-client explains the rules. */
 
 import { AnnealClientError, hasCode } from './client-error.ts'
+import { readQuorumOf } from './data-calls.ts'
 import type { DataClient } from './data-client.ts'
 import { type EditOptions, editOf } from './edit.ts'
 import { checkOptions } from './requests.ts'
+import { markOf } from './results.ts'
 import { keptLosing, outageMsMax } from './retry.ts'
 import { sleep } from './sleep.ts'
 import type { GetResult, PutOptions, ReadOptions, Sibling, WriteResult } from './types.ts'
@@ -93,7 +95,9 @@ export async function runUpdate(
     return written === 'repeat' ? send(write) : written
   }
   for (;;) {
-    const read = await keys.get(bucket, key, { ...shared, r, context }).catch(pauseAfter)
+    const read = await keys
+      .get(bucket, key, { ...shared, r: readQuorumOf(options), context })
+      .catch(pauseAfter)
     if (read === 'read' || read === 'repeat') continue
     const values = valuesOf(read)
     const merged = await merge(values)
@@ -108,7 +112,7 @@ export async function runUpdate(
     const edit = editOf(values, named, { ttlSeconds: ttlSecondsIfNew })
     const write = { ...shared, r, w, bucketType, ...edit, ...basisOf(read) }
     const written = await send(() => putUnlessLossy(keys, bucket, key, value, write))
-    if (written !== 'read') return { ...written, kind: 'value', value }
+    if (written !== 'read') return { ...written, ...markOf(read.minority), kind: 'value', value }
   }
 }
 

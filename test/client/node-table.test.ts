@@ -72,7 +72,7 @@ test('a forced client avoids an address at which another cluster answers', async
   assert.deepEqual(table.order(0), [w2, 'http://proxy'])
 })
 
-test('a replica that is cut off gets no calls', async () => {
+test('a replica that is cut off comes after the usable nodes, and before those that have failed', async () => {
   const table = new NodeTable(['http://proxy'], 'always', {
     fetchRing: async (node) => answerOf(node, { 'x-coordinator': 'w1' }, ring),
     async identify(node) {
@@ -82,7 +82,10 @@ test('a replica that is cut off gets no calls', async () => {
     }
   })
   await learnRing(table)
-  assert.deepEqual(table.order(0), [w2, 'http://proxy'])
+  assert.deepEqual(table.order(0), [w2, 'http://proxy', 'http://w1:8801'])
+  table.avoid(w2)
+  table.avoid('http://proxy')
+  assert.deepEqual(table.order(0), ['http://w1:8801', 'http://proxy'])
 })
 
 test('an address that has never answered is checked again soon, and then ever more rarely', async (t) => {

@@ -14,6 +14,11 @@ import anneal_client as anneal
 IS_ASYNC = sys.argv[1] == "asyncio"
 
 
+def fields_of(result):
+    """As in TypeScript, a result without the mark has no field `minority`."""
+    return {name: value for name, value in vars(result).items() if name != "minority" or value}
+
+
 def plain(result):
     """Converts a result to the form that both languages share. Bytes become one character each."""
     if isinstance(result, bytes):
@@ -24,7 +29,7 @@ def plain(result):
         return [plain(item) for item in result]
     if not is_dataclass(result):
         return result
-    fields = {name: plain(value) for name, value in vars(result).items()}
+    fields = {name: plain(value) for name, value in fields_of(result).items()}
     if isinstance(result, anneal.Counted):
         fields["value"] = str(result.value)
     if isinstance(result, anneal.PutEvent):
@@ -95,7 +100,7 @@ class Adapter:
             case "delete_prefix":
                 progress = []
                 total = await settled(self.client.delete_prefix(*args, on_progress=progress.append))
-                return [vars(one) for one in [*progress, total]]
+                return [fields_of(one) for one in [*progress, total]]
             case "batch":
                 args = [[getattr(anneal.batch, op)(*rest) for op, *rest in args]]
         return await settled(getattr(self.client, method)(*args, **options))

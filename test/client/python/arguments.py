@@ -33,7 +33,7 @@ WRONG = {
         ("timeout server_timeout retry_for wait", SECONDS),
         ("sloppy keep_ttl keep_meta reverse values initial auto_renew ring_aware snapshot", FLAG),
         ("details only_seen", FLAG),
-        ("merge updater parse resolve on_retry on_invalid on_progress", FUNCTION),
+        ("merge updater parse resolve on_retry on_invalid on_progress on_minority", FUNCTION),
         ("function client replacing entries nodes ca_file cert_file key_file", [5, {"key": "k"}]),
         ("type bucket_type", ["Consistent", 5]),
         ("keys", [b"ab", [5], None]),

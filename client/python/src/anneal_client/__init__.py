@@ -55,7 +55,7 @@ from ._results import (
     Written,
 )
 from ._retry import repeatable
-from ._typed import Entry, EntryPage
+from ._typed import Entry, EntryPage, PatchedDocument
 from ._update import DELETE_KEY, UNCHANGED, Content, NoValue, Updated
 from ._watch import DeleteEvent, Event, PutEvent, SyncedEvent
 
@@ -103,6 +103,7 @@ __all__ = [
     "Page",
     "Part",
     "Patched",
+    "PatchedDocument",
     "PreconditionFailedError",
     "PutEvent",
     "Quorum",

@@ -13,8 +13,8 @@ from ._caller import Answer, Call, Caller
 from ._edit import edit_of
 from ._effects import Sleep, Steps, T
 from ._errors import AnnealError, ConflictError, PreconditionFailedError, WrongTypeError, invalid
-from ._requests import JSON_HEADERS, Quorum, Ttl, json_body, seconds_of, segment, with_query
-from ._results import Missing, Read, Siblings, Value
+from ._requests import JSON_HEADERS, OnMinority, Quorum, Ttl, json_body, seconds_of, segment, with_query
+from ._results import Missing, Read, Siblings, Value, report_minority
 from ._retry import RETRY_SECONDS, UpdateRetries, kept_losing
 from ._typed import Entry, Typed, V
 
@@ -194,6 +194,7 @@ def get_many(
     snapshot: bool = True,
     r: Quorum | None = None,
     sloppy: bool | None = None,
+    on_minority: OnMinority | None = None,
 ) -> Steps[list[Entry[V] | None]]:
     """Reads several keys. The results are in the order of the keys.
 
@@ -208,7 +209,8 @@ def get_many(
     if bucket.type == "consistent" and 1 < len(different) <= _KEYS_MAX:
         reads = yield from Attempts(bucket, _SNAPSHOT_SECONDS).snapshot(different)
         return [None if read is None else bucket.entry_of(read) for read in map(reads.get, listed)]
-    found = yield from _typed.read_many(bucket, listed, r=r, sloppy=sloppy)
+    found = yield from _typed.read_many(bucket, listed, r=bucket.r_or(r), sloppy=sloppy)
+    report_minority(on_minority, *found)
     return [None if isinstance(read, Missing) else bucket.entry_of(read) for read in found]
 
 

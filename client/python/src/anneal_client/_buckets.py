@@ -26,6 +26,8 @@ class BucketProperties:
     w: Quorum | None
     max_keys: int | None = None
     max_bytes: int | None = None
+    minority = False
+    """Whether `set_bucket` had no majority. It is no field, so `asdict` gives only the properties."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,13 +56,16 @@ def set_bucket(
     """Changes the named properties of a bucket, and returns all of them. It needs the role `admin`.
 
     None restores a default. Repeating the call changes nothing. Another `type` for a bucket that has keys
-    raises WrongTypeError.
+    raises WrongTypeError. Properties that the bucket already has need no majority.
     """
     given = {"type": type, "ttl": ttl if isinstance(ttl, _Keep) else seconds_of(ttl), "r": r, "w": w}
     given |= {"maxKeys": max_keys, "maxBytes": max_bytes}
     body = json_body({name: value for name, value in given.items() if value is not _Keep.UNCHANGED})
-    found = (yield from caller.call(Call("PATCH", _path(bucket), JSON_HEADERS, body))).json(*_PROPERTIES)
-    return BucketProperties(**_properties_of(found))
+    answer = yield from caller.call(Call("PATCH", _path(bucket), JSON_HEADERS, body))
+    properties = BucketProperties(**_properties_of(answer.json(*_PROPERTIES)))
+    if answer.is_minority:
+        object.__setattr__(properties, "minority", True)
+    return properties
 
 
 def set_type(caller: Caller, bucket: str, type: BucketType) -> Steps[None]:

@@ -52,6 +52,11 @@ class Answer(Response):
         return (object_of(self.body) or {}).get("code")
 
     @property
+    def is_minority(self) -> bool:
+        """Whether the quorum `available` has found no majority for this response."""
+        return "x-minority" in self.headers
+
+    @property
     def has_receipt(self) -> bool:
         """Whether an error is the recorded outcome of a write, which every attempt with its key gets."""
         return (object_of(self.body) or {}).get("receipt") is True
@@ -119,6 +124,8 @@ class Call:
     """For a write with an idempotency key: whether an earlier attempt with the key may have had an effect."""
     repeat_until: float | None = None
     """For an atomic write: until when an unknown outcome is repeated, even while all nodes refuse it."""
+    is_available_write: bool = False
+    """A write with the quorum `available` fails early at a silent node, so the next one can avoid it."""
 
     @property
     def is_write(self) -> bool:
@@ -170,8 +177,8 @@ class _Route:
         return not self._untried()
 
     @property
-    def has_usable_node_left(self) -> bool:
-        return not all(map(self._table.is_avoided, self._untried()))
+    def has_answering_node_left(self) -> bool:
+        return any(map(self._table.is_answering, self._untried()))
 
     @property
     def has_other_node(self) -> bool:
@@ -304,7 +311,9 @@ class Caller:
         may_have_left = route.is_choice_of_ring and error.code in _FORMER_MEMBER_CODES
         is_due_to_node = is_node_unavailable(error) or may_have_left
         # Later calls avoid this node, even if this call cannot be sent again.
-        if is_due_to_node:
+        if error.code == "quorum_unavailable":
+            self._table.avoid_as_cut_off(route.node)
+        elif is_due_to_node:
             self.avoid(route.node)
         return is_due_to_node
 
@@ -339,8 +348,9 @@ class Caller:
         may_try_another = is_safe_to_resend and not route.is_at_last_node
         seconds = _attempt_seconds(call, left) if may_try_another else left
         # A silent node may only be paused. A write with a key can come back to it, but a read cannot.
+        may_give_up = may_try_another or call.is_available_write
         may_leave_silent_node = (
-            route.has_other_node if call.attempt else may_try_another and route.has_usable_node_left
+            route.has_other_node if call.attempt else may_give_up and route.has_answering_node_left
         )
         is_silent = self._silence.watch(node) if may_leave_silent_node else None
         is_last_resort = self._table.is_avoided(node)
@@ -375,6 +385,7 @@ class Caller:
                 self._table.restore(node)
             return answer
         error = answer.error()
+        error.minority |= answer.is_minority
         if (wait := answer.headers.get("retry-after", "")).isdecimal():
             error.retry_after = int(wait)
         raise error

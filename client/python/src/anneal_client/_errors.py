@@ -18,6 +18,8 @@ class AnnealError(Exception):
     advice: ClassVar[str] = ""
     may_be_applied = False
     """Whether the call was a write that may have taken effect, or may still do so."""
+    minority = False
+    """Whether the error had no majority. A failed condition may then rest on an old value."""
     retry_after = 0
     """The seconds that the response has asked to wait in `Retry-After`, or 0."""
 
@@ -39,6 +41,7 @@ class AnnealError(Exception):
         """The base URL of the node that was asked last."""
         self.problem: Mapping[str, Any] = problem or {}
         """All fields of the server's error."""
+        self.minority = self.problem.get("minority") is True
 
     def __str__(self) -> str:
         return f"{self.code}: {self.detail.rstrip('.')}. {self.advice}".rstrip()

@@ -14,7 +14,7 @@ from ._buckets import BucketType
 from ._client import Client, Lock
 from ._effects import Steps, Stream, T
 from ._errors import WrongTypeError, invalid
-from ._requests import Ttl
+from ._requests import Quorum, Ttl
 from ._retry import RETRY_SECONDS
 from ._typed import Parse, Resolve, Typed, V
 
@@ -52,12 +52,22 @@ class _Handle(Generic[V]):
 
     @checked
     def __init__(
-        self, client: Client, name: str, *, parse: Parse[V] | None = None, ttl: Ttl | None = None
+        self,
+        client: Client,
+        name: str,
+        *,
+        parse: Parse[V] | None = None,
+        ttl: Ttl | None = None,
+        r: Quorum | None = None,
+        w: Quorum | None = None,
     ) -> None:
-        """`parse` checks each value that is read or written. `ttl` applies unless a write names another."""
+        """`parse` checks each value that is read or written.
+
+        `ttl` and the quorums `r` and `w` apply unless a call names others.
+        """
         self.name = name
         self._client = client
-        self._typed = Typed(caller=client._caller, name=name, type=self._type, parse=parse, ttl=ttl)
+        self._typed = Typed(caller=client._caller, name=name, type=self._type, parse=parse, ttl=ttl, r=r, w=w)
 
     ready = _method(_typed.ready)
     get = _method(_typed.get)
@@ -152,9 +162,11 @@ class SiblingsBucket(_Handle[V]):
         resolve: Resolve[V],
         parse: Parse[V] | None = None,
         ttl: Ttl | None = None,
+        r: Quorum | None = None,
+        w: Quorum | None = None,
     ) -> None:
         """`resolve` gets the values with the oldest first, and may get one twice: a union is correct."""
-        super().__init__(client, name, parse=parse, ttl=ttl)
+        super().__init__(client, name, parse=parse, ttl=ttl, r=r, w=w)
         self._typed.resolve = resolve
 
     put = _method(_typed.put_merging)
@@ -193,12 +205,22 @@ class _AsyncHandle(Generic[V]):
 
     @checked
     def __init__(
-        self, client: AsyncClient, name: str, *, parse: Parse[V] | None = None, ttl: Ttl | None = None
+        self,
+        client: AsyncClient,
+        name: str,
+        *,
+        parse: Parse[V] | None = None,
+        ttl: Ttl | None = None,
+        r: Quorum | None = None,
+        w: Quorum | None = None,
     ) -> None:
-        """`parse` checks each value that is read or written. `ttl` applies unless a write names another."""
+        """`parse` checks each value that is read or written.
+
+        `ttl` and the quorums `r` and `w` apply unless a call names others.
+        """
         self.name = name
         self._client = client
-        self._typed = Typed(caller=client._caller, name=name, type=self._type, parse=parse, ttl=ttl)
+        self._typed = Typed(caller=client._caller, name=name, type=self._type, parse=parse, ttl=ttl, r=r, w=w)
 
     ready = _async_method(_typed.ready)
     get = _async_method(_typed.get)
@@ -287,9 +309,11 @@ class AsyncSiblingsBucket(_AsyncHandle[V]):
         resolve: Resolve[V],
         parse: Parse[V] | None = None,
         ttl: Ttl | None = None,
+        r: Quorum | None = None,
+        w: Quorum | None = None,
     ) -> None:
         """`resolve` gets the values with the oldest first, and may get one twice: a union is correct."""
-        super().__init__(client, name, parse=parse, ttl=ttl)
+        super().__init__(client, name, parse=parse, ttl=ttl, r=r, w=w)
         self._typed.resolve = resolve
 
     put = _async_method(_typed.put_merging)

@@ -7,14 +7,14 @@ from typing import Any
 from ._caller import Call, Caller
 from ._effects import Emit, Steps, Stream, T
 from ._errors import invalid
-from ._requests import Quorum, segment, with_query
-from ._results import KeyDetails, Siblings, Value, details_of_json, read_of_json
+from ._requests import OnMinority, Quorum, segment, with_query
+from ._results import KeyDetails, Marked, Siblings, Value, details_of_json, read_of_json, report_minority
 
 KEYS_PER_PAGE = 1000
 
 
 @dataclass(frozen=True, kw_only=True)
-class Page:
+class Page(Marked):
     """One page of a listing. It may be short or empty although more keys follow."""
 
     keys: Sequence[str]
@@ -62,11 +62,14 @@ def page(
     )
     answer = yield from caller.call(Call("GET", path, server_timeout=server_timeout))
     body = answer.json("keys", "details") if details else answer.json("keys")
+    # Each key has the mark of its page, because an iteration shows no pages.
+    mark = {"minority": answer.is_minority}
     return Page(
         keys=body["keys"],
-        items=[read_of_json(item["key"], item) for item in body.get("items", ())],
-        details=[details_of_json(fields) for fields in body.get("details", ())],
+        items=[read_of_json(item["key"], item | mark) for item in body.get("items", ())],
+        details=[details_of_json(fields | mark) for fields in body.get("details", ())],
         cursor=body.get("cursor"),
+        minority=answer.is_minority,
     )
 
 
@@ -82,6 +85,7 @@ def keys(
     r: Quorum | None = None,
     sloppy: bool | None = None,
     server_timeout: float | None = None,
+    on_minority: OnMinority | None = None,
 ) -> Stream[str]:
     """Yields up to `limit` keys in order, and fetches the pages as they are needed.
 
@@ -92,6 +96,7 @@ def keys(
         bucket,
         limit,
         lambda found: found.keys,
+        on_minority,
         prefix=prefix,
         start=start,
         end=end,
@@ -114,6 +119,7 @@ def items(
     r: Quorum | None = None,
     sloppy: bool | None = None,
     server_timeout: float | None = None,
+    on_minority: OnMinority | None = None,
 ) -> Stream[Value | Siblings]:
     """Works like `keys`, but yields a `Value` or `Siblings` for each key. Both have `key` and `one()`."""
     return _pages(
@@ -121,6 +127,7 @@ def items(
         bucket,
         limit,
         lambda found: found.items,
+        on_minority,
         prefix=prefix,
         start=start,
         end=end,
@@ -144,6 +151,7 @@ def details(
     r: Quorum | None = None,
     sloppy: bool | None = None,
     server_timeout: float | None = None,
+    on_minority: OnMinority | None = None,
 ) -> Stream[KeyDetails]:
     """Works like `keys`, but yields what `head` tells about each key. It reads no large value."""
     return _pages(
@@ -151,6 +159,7 @@ def details(
         bucket,
         limit,
         lambda found: found.details,
+        on_minority,
         prefix=prefix,
         start=start,
         end=end,
@@ -167,6 +176,7 @@ def _pages(
     bucket: str,
     left: int | None,
     select: Callable[[Page], Sequence[T]],
+    on_minority: OnMinority | None,
     **options: Any,
 ) -> Stream[T]:
     if left is not None and left < 0:
@@ -175,6 +185,7 @@ def _pages(
     while left != 0:
         limit = min(left or KEYS_PER_PAGE, KEYS_PER_PAGE)
         found: Page = yield from page(caller, bucket, limit=limit, cursor=cursor, **options)
+        report_minority(on_minority, found)
         for item in select(found):
             yield Emit(item)
         if (cursor := found.cursor) is None:

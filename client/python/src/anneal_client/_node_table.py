@@ -61,6 +61,8 @@ class _Address:
     has_answered: bool
     members: Sequence[_Member] = ()
     """The members that advertise it. A replacement may have a former member's address. A proxy has none."""
+    is_cut_off: bool = False
+    """Whether an avoided address still answers. Its node can then serve the quorum `available`."""
     delay: float = 0
     """For how many seconds the address was avoided the last time."""
     check_at: float = 0
@@ -70,9 +72,10 @@ class _Address:
     def is_usable(self) -> bool:
         return not self.is_avoided and not any(member.get("slow") for member in self.members)
 
-    def set_aside(self) -> None:
+    def set_aside(self, *, is_cut_off: bool) -> None:
         """Avoids the address, and doubles the delay before its next check."""
         self.is_avoided = True
+        self.is_cut_off = is_cut_off
         limit = _RECHECK_SECONDS if self.has_answered else _RECHECK_SILENT_SECONDS_MAX
         self.delay = min(max(2 * self.delay, _RECHECK_SECONDS), limit)
         self.check_at = time.monotonic() + self.delay
@@ -105,6 +108,11 @@ class NodeTable:
         address = self._find(node)
         return address is not None and address.is_avoided
 
+    def is_answering(self, node: str) -> bool:
+        """Whether a node is usable, or at least answers."""
+        address = self._find(node)
+        return address is None or not address.is_avoided or address.is_cut_off
+
     def order(self, key: tuple[str, str] | None) -> list[str]:
         """Returns the base URLs in the order in which a call tries them. `key` has a bucket and a name."""
         partitions = self._partitions
@@ -112,14 +120,21 @@ class NodeTable:
         given = self._given.values()
         candidates = [*replicas, *filter(self._is_at_home, given), *self._learnt.values(), *given]
         preferred = [address for address in candidates if address.is_usable]
+        # In a partition, a node without a majority may be the only one that the client reaches.
+        cut_off = [address for address in candidates if address.is_avoided and address.is_cut_off]
         # The address that has just failed comes last, so that calls take turns when no address is usable.
         last_resort = sorted(given, key=lambda address: address.check_at)
-        return list(dict.fromkeys(address.url for address in [*preferred, *last_resort]))
+        return list(dict.fromkeys(address.url for address in [*preferred, *cut_off, *last_resort]))
 
     def avoid(self, node: str) -> None:
         """Keeps calls away from a node until it has passed a check."""
         if address := self._find(node):
-            address.set_aside()
+            address.set_aside(is_cut_off=False)
+
+    def avoid_as_cut_off(self, node: str) -> None:
+        """Like `avoid`, for a node that has missed a quorum. Calls still prefer it to silent nodes."""
+        if address := self._find(node):
+            address.set_aside(is_cut_off=True)
 
     def restore(self, node: str) -> None:
         """Makes an avoided node usable, because it has served a call. Its proxy may never pass a check on."""
@@ -238,7 +253,7 @@ class NodeTable:
         if is_expected and response.status == 200:
             address.is_avoided = False
         elif address.is_avoided:
-            address.set_aside()
+            address.set_aside(is_cut_off=is_expected)
 
     def _is_expected_at(self, address: _Address, response: Response) -> bool:
         """Any node may answer at a given address. At a learnt one, only the member that advertises it may."""

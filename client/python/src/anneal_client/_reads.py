@@ -110,9 +110,11 @@ def head(
     if answer.status == 404:
         return missing_of_answer(key, answer)
     if answer.status == 300:
-        return Siblings(key=key, context=context_of(answer), siblings=())
+        return Siblings(key=key, context=context_of(answer), siblings=(), minority=answer.is_minority)
     size = int(answer.headers.get("content-length", 0))
-    return Head(key=key, context=context_of(answer), size=size, **metadata_of(answer))
+    return Head(
+        key=key, context=context_of(answer), size=size, minority=answer.is_minority, **metadata_of(answer)
+    )
 
 
 def wait_for_change(

@@ -12,10 +12,12 @@ from urllib.parse import quote
 from ._caller import Answer, Call
 from ._errors import invalid
 
-Quorum: TypeAlias = int | Literal["one", "quorum", "all", "local_quorum", "each_quorum"]
+Quorum: TypeAlias = int | Literal["one", "quorum", "all", "local_quorum", "each_quorum", "available"]
 """A number of replicas, or a name for one."""
 Ttl: TypeAlias = int | timedelta
 """A time to live in seconds. The number 0 means that the value never expires."""
+OnMinority: TypeAlias = Callable[[], object]
+"""Is called for each answer without a majority, where the result has no room for the mark `minority`."""
 Data: TypeAlias = bytes | bytearray | memoryview | str
 
 JSON_HEADERS = {"content-type": b"application/json"}
@@ -70,7 +72,21 @@ def key_call(
 ) -> Call:
     """Builds a call on one key. `action` is a suffix of its path, such as `/touch`."""
     path = with_query(key_path(bucket, key) + action, server_timeout, **query)
-    return Call(method, path, headers, body, server_timeout, accepts=accepts, key=(bucket, key))
+    return Call(
+        method,
+        path,
+        headers,
+        body,
+        server_timeout,
+        accepts=accepts,
+        key=(bucket, key),
+        is_available_write=query.get("w") == "available",
+    )
+
+
+def read_quorum_of(r: Quorum | None, w: Quorum | None) -> Quorum | None:
+    """Returns the quorum of the read before a write. An available write must not fail at its read."""
+    return w if r is None and w == "available" else r
 
 
 def with_query(path: str, server_timeout: float | None = None, **query: object) -> str:

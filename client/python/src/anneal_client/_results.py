@@ -10,9 +10,18 @@ from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeAlias, TypedDict, 
 
 from ._caller import Answer
 from ._errors import SiblingsError
+from ._requests import OnMinority
 
 _ValueT = TypeVar("_ValueT", bound="Value")
 _DEFAULT_TYPE = "application/octet-stream"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Marked:
+    """A result that may have come from fewer replicas than a majority."""
+
+    minority: bool = False
+    """Whether the quorum `available` has found no majority. The result then promises only what `one` does."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -46,7 +55,7 @@ class Version(_Metadata):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Value(Version):
+class Value(Version, Marked):
     """A key has exactly one value. Pass `context` to the write that replaces it."""
 
     key: str
@@ -67,7 +76,7 @@ class Part(Value):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Head(_Metadata):
+class Head(_Metadata, Marked):
     """A key has exactly one value, of `size` bytes."""
 
     key: str
@@ -76,7 +85,7 @@ class Head(_Metadata):
 
 
 @dataclass(frozen=True, kw_only=True)
-class KeyDetails(_Metadata):
+class KeyDetails(_Metadata, Marked):
     """A listed key without its values.
 
     Siblings have the attributes of the latest one, and the expiry of the one that lives longest.
@@ -97,7 +106,7 @@ def _explain_attribute(result: object, name: str, reason: str) -> NoReturn:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Siblings:
+class Siblings(Marked):
     """A key has several values after concurrent writes. One write with `context` replaces them all."""
 
     key: str
@@ -119,7 +128,7 @@ class Siblings:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Missing:
+class Missing(Marked):
     """A key has no value. It is the only result of a read that counts as false."""
 
     key: str
@@ -144,7 +153,7 @@ Read: TypeAlias = Value | Siblings | Missing
 
 
 @dataclass(frozen=True, kw_only=True)
-class Written:
+class Written(Marked):
     """A write has succeeded."""
 
     context: str | None
@@ -168,14 +177,25 @@ class Patched(Written):
     """The document after the patch, or None if the node could not return it."""
 
 
+def report_minority(on_minority: OnMinority | None, *results: Marked) -> None:
+    """Calls the application's function for each result that has the mark."""
+    for result in results:
+        if result.minority and on_minority is not None:
+            on_minority()
+
+
 def read_of_answer(key: str, answer: Answer) -> Read:
     """Reads the response to a GET. The status is 404 for a missing key, and 300 for siblings."""
     if answer.status == 404:
         return missing_of_answer(key, answer)
     context = context_of(answer)
     if answer.status == 300:
-        return read_of_json(key, {**answer.json("siblings"), "context": context})
-    return Value(key=key, context=context, value=answer.body, **metadata_of(answer))
+        return read_of_json(
+            key, {**answer.json("siblings"), "context": context, "minority": answer.is_minority}
+        )
+    return Value(
+        key=key, context=context, value=answer.body, minority=answer.is_minority, **metadata_of(answer)
+    )
 
 
 def missing_of_answer(key: str, answer: Answer) -> Missing:
@@ -183,6 +203,7 @@ def missing_of_answer(key: str, answer: Answer) -> Missing:
     fields["context"] = answer.headers.get("causal-context")
     fields["revision"] = answer.headers.get("x-revision")
     fields["deleted"] = answer.headers.get("x-deleted") == "true"
+    fields["minority"] = answer.is_minority
     return missing_of_json(key, fields)
 
 
@@ -229,15 +250,18 @@ def written_of_answer(answer: Answer) -> Written:
         etag=metadata["etag"],
         revision=metadata["revision"],
         expires=metadata["expires"],
+        minority=answer.is_minority,
     )
 
 
 def read_of_json(key: str, fields: Mapping[str, Any]) -> Value | Siblings:
     """Reads the form that batches, listings and watches share."""
     context = fields.get("context") or None
+    minority = fields.get("minority") is True
     if "siblings" in fields:
-        return Siblings(key=key, context=context, siblings=tuple(map(_version_of, fields["siblings"])))
-    return Value(key=key, context=context, **vars(_version_of(fields)))
+        siblings = tuple(map(_version_of, fields["siblings"]))
+        return Siblings(key=key, context=context, siblings=siblings, minority=minority)
+    return Value(key=key, context=context, minority=minority, **vars(_version_of(fields)))
 
 
 def missing_of_json(key: str, fields: Mapping[str, Any]) -> Missing:
@@ -247,7 +271,13 @@ def missing_of_json(key: str, fields: Mapping[str, Any]) -> Missing:
     if revision is None and "applied" in fields:
         revision = 0
     is_deleted = fields.get("deleted") is True
-    return Missing(key=key, context=fields.get("context") or None, deleted=is_deleted, revision=revision)
+    return Missing(
+        key=key,
+        context=fields.get("context") or None,
+        deleted=is_deleted,
+        revision=revision,
+        minority=fields.get("minority") is True,
+    )
 
 
 def written_of_json(fields: Mapping[str, Any]) -> Written:
@@ -256,6 +286,7 @@ def written_of_json(fields: Mapping[str, Any]) -> Written:
         etag=(fields.get("etag") or "").strip('"'),
         revision=_revision(fields.get("revision")),
         expires=_iso_date(fields.get("expires")),
+        minority=fields.get("minority") is True,
     )
 
 
@@ -265,6 +296,7 @@ def details_of_json(fields: Mapping[str, Any]) -> KeyDetails:
         context=fields.get("context") or None,
         size=fields["size"],
         siblings=fields["siblings"],
+        minority=fields.get("minority") is True,
         **_metadata_of_json(fields),
     )
 

@@ -30,8 +30,8 @@ from ._errors import (
     invalid,
 )
 from ._kept_fields import OldPart, exact_float, has_hidden_fields, with_untouched_parts
-from ._requests import Quorum, Ttl, change_by_json
-from ._results import Missing, Read, Siblings, Value, Version
+from ._requests import OnMinority, Quorum, Ttl, change_by_json
+from ._results import Marked, Missing, Read, Siblings, Value, Version, Written, report_minority
 from ._retry import RETRY_SECONDS, Backoff, Retries
 from ._update import NoValue
 from .ops import Op
@@ -47,7 +47,7 @@ _KEYS_PER_BATCH = 100
 
 
 @dataclass(frozen=True, kw_only=True)
-class Entry(Generic[V]):
+class Entry(Marked, Generic[V]):
     """A key with its value."""
 
     key: str
@@ -62,12 +62,24 @@ class Entry(Generic[V]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class EntryPage(Generic[V]):
+class EntryPage(Marked, Generic[V]):
     """One page of the entries of a range."""
 
     entries: Sequence[Entry[V]]
     cursor: str | None
     """Selects the next page of the same range. It is None on the last page."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class PatchedDocument(Marked, Generic[V]):
+    """A patch of a handle has succeeded."""
+
+    document: V | None
+    """The document as the node of the patch has it, which may lack recent patches through other nodes.
+
+    It is None if the node could not return it, or if it fails `parse`.
+    """
+    expires: datetime | None
 
 
 @dataclass(kw_only=True)
@@ -79,10 +91,16 @@ class Typed(Generic[V]):
     type: BucketType
     parse: Parse[V] | None
     ttl: Ttl | None
+    r: Quorum | None = None
+    w: Quorum | None = None
     resolve: Resolve[V] | None = None
     has_type: bool = False
     seen_type: BucketType | None = None
     backoff: Backoff = dataclasses.field(default_factory=Backoff)
+
+    def __post_init__(self) -> None:
+        if self.type == "consistent" and (self.r, self.w) != (None, None):
+            raise invalid("a consistent bucket always needs a majority: give its handle no `r` or `w`")
 
     def decode(self, key: str, data: bytes) -> V:
         try:
@@ -173,7 +191,14 @@ class Typed(Generic[V]):
         versions = read.siblings if isinstance(read, Siblings) else (read,)
         value = self.merged(read.key, self.values_of(read.key, versions))
         first = versions[0]
-        entry = Entry(key=read.key, value=value, expires=first.expires, context=read.context, etag=first.etag)
+        entry = Entry(
+            key=read.key,
+            value=value,
+            expires=first.expires,
+            context=read.context,
+            etag=first.etag,
+            minority=read.minority,
+        )
         if self.type == "siblings":
             object.__setattr__(entry, "_versions", versions)
         return entry
@@ -190,6 +215,12 @@ class Typed(Generic[V]):
 
     def ttl_or(self, given: Ttl | None) -> Ttl | None:
         return self.ttl if given is None else given
+
+    def r_or(self, given: Quorum | None) -> Quorum | None:
+        return self.r if given is None else given
+
+    def w_or(self, given: Quorum | None) -> Quorum | None:
+        return self.w if given is None else given
 
     def _invalid(self, key: str, error: Exception | str) -> Exception:
         detail = f"the value of key {key!r} in bucket {self.name!r} is invalid: {error}"
@@ -304,10 +335,16 @@ def write(
 
 
 def get(
-    bucket: Typed[V], key: str, *, r: Quorum | None = None, sloppy: bool | None = None
+    bucket: Typed[V],
+    key: str,
+    *,
+    r: Quorum | None = None,
+    sloppy: bool | None = None,
+    on_minority: OnMinority | None = None,
 ) -> Steps[Entry[V] | None]:
-    """Reads a key. Returns None if it has no value."""
-    read = yield from _reads.get(bucket.caller, bucket.name, key, r=r, sloppy=sloppy)
+    """Reads a key. Returns None if it has no value, and only `on_minority` can then show the mark."""
+    read = yield from _reads.get(bucket.caller, bucket.name, key, r=bucket.r_or(r), sloppy=sloppy)
+    report_minority(on_minority, read)
     yield from check_type(bucket, may_have_keys=not isinstance(read, Missing))
     return None if isinstance(read, Missing) else bucket.entry_of(read)
 
@@ -340,9 +377,10 @@ def delete(
     r: Quorum | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
+    on_minority: OnMinority | None = None,
 ) -> Steps[None]:
     """Deletes a key, which may be missing."""
-    yield from write(bucket, _writes.delete, key, bucket_type=bucket.type, r=r, w=w, sloppy=sloppy)
+    return delete_seen(bucket, key, r=r, w=w, sloppy=sloppy, on_minority=on_minority)
 
 
 def delete_if(bucket: Typed[V], key: str, *, if_match: str | None = None) -> Steps[None]:
@@ -362,14 +400,17 @@ def delete_seen(
     r: Quorum | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
+    on_minority: OnMinority | None = None,
 ) -> Steps[None]:
     """Deletes what a get has returned as `replacing`, and spares later writes. By default, it deletes all."""
     if replacing is None:
         return
     context = None if replacing is _Present.ALL else _context_of(replacing, key)
-    yield from write(
+    r, w = bucket.r_or(r), bucket.w_or(w)
+    written = yield from write(
         bucket, _writes.delete, key, context=context, bucket_type=bucket.type, r=r, w=w, sloppy=sloppy
     )
+    report_minority(on_minority, written)
 
 
 def delete_prefix(
@@ -381,7 +422,12 @@ def delete_prefix(
     w: Quorum | None = None,
     sloppy: bool | None = None,
 ) -> Steps[DeletedKeys]:
-    """Deletes the keys with a prefix. `Client.delete_prefix` has the rules."""
+    """Deletes the keys with a prefix. `Client.delete_prefix` has the rules.
+
+    So a handle's default of `available` does not apply.
+    """
+    r = r if bucket.r == "available" else bucket.r_or(r)
+    w = w if bucket.w == "available" else bucket.w_or(w)
     yield from check_type(bucket)
     return (
         yield from _delete_prefix.delete_prefix(
@@ -407,6 +453,7 @@ def entries(
     on_invalid: OnInvalid | None = None,
     r: Quorum | None = None,
     sloppy: bool | None = None,
+    on_minority: OnMinority | None = None,
 ) -> Stream[Entry[V]]:
     """Yields the entries of a range, in the order of their keys.
 
@@ -433,8 +480,9 @@ def entries(
             end=end,
             reverse=reverse,
             limit=limit,
-            r=r,
+            r=bucket.r_or(r),
             sloppy=sloppy,
+            on_minority=on_minority,
         )
         yield from _mapped(items, convert)
         if skipped == 0 or limit is None:
@@ -463,6 +511,7 @@ def page(
     """
     yield from check_type(bucket)
     valid: list[Entry[V]] = []
+    minority = False
     while True:
         found = yield from _listing.page(
             bucket.caller,
@@ -474,12 +523,13 @@ def page(
             limit=limit - len(valid),
             cursor=cursor,
             values=True,
-            r=r,
+            r=bucket.r_or(r),
             sloppy=sloppy,
         )
+        minority |= found.minority
         valid += [entry for read in found.items if (entry := bucket.valid_entry_of(read, on_invalid))]
         if (cursor := found.cursor) is None or len(valid) >= limit:
-            return EntryPage(entries=valid, cursor=cursor)
+            return EntryPage(entries=valid, cursor=cursor, minority=minority)
 
 
 def mirror(
@@ -538,9 +588,12 @@ def put(
     ttl: Ttl | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
+    on_minority: OnMinority | None = None,
 ) -> Steps[str]:
     """Stores a value, and returns its ETag."""
-    return _store(bucket, key, value, ttl, w=w, sloppy=sloppy)
+    written = yield from _store(bucket, key, value, ttl, w=bucket.w_or(w), sloppy=sloppy)
+    report_minority(on_minority, written)
+    return written.etag
 
 
 def put_if(
@@ -552,7 +605,7 @@ def put_if(
     PreconditionFailedError unless the key has that ETag.
     """
     if if_match is None:
-        return (yield from _store(bucket, key, value, ttl))
+        return (yield from _store(bucket, key, value, ttl)).etag
 
     def if_listed(held: list[Version]) -> V:
         if held and (if_match == "*" or held[0].etag in re.findall(r'[^\s",]+', if_match)):
@@ -573,6 +626,7 @@ def put_merging(
     ttl: Ttl | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
+    on_minority: OnMinority | None = None,
 ) -> Steps[str]:
     """Stores a value in place of the entry `replacing`, which an earlier read has returned.
 
@@ -582,10 +636,13 @@ def put_merging(
     """
     # The resolver might hide a value that the handle cannot return.
     data = bucket.encode(key, value)
+    w = bucket.w_or(w)
     if replacing is not None:
         # If many puts have replaced the same entry, this one merges what they have left.
         with suppress(TooManySiblingsError):
-            return (yield from _replace(bucket, key, data, replacing, ttl, w=w, sloppy=sloppy))
+            written = yield from _replace(bucket, key, data, replacing, ttl, w=w, sloppy=sloppy)
+            report_minority(on_minority, written)
+            return written.etag
     # The read needs no more replicas than the write. A value that it misses stays as a sibling.
     _, etag = yield from _change(
         bucket,
@@ -595,6 +652,7 @@ def put_merging(
         r=w,
         w=w,
         sloppy=sloppy,
+        on_minority=on_minority,
     )
     return etag
 
@@ -608,25 +666,22 @@ def _replace(
     *,
     w: Quorum | None,
     sloppy: bool | None,
-) -> Steps[str]:
+) -> Steps[Written]:
     context = _context_of(entry, key)
     if (seen := entry._versions) is None:
         read = yield from _reads.get(bucket.caller, bucket.name, key, context=context, r=w, sloppy=sloppy)
         seen = _update.versions_of(read)
     edit = edit_of(seen, ttl=ttl, ttl_if_new=bucket.ttl, content_type=None if seen else _JSON)
     options = {"context": context, "w": w, "sloppy": sloppy, "bucket_type": bucket.type, **edit}
-    return (
-        yield from write(bucket, _writes.put, key, bucket.with_untouched(key, data, seen), **options)
-    ).etag
+    return (yield from write(bucket, _writes.put, key, bucket.with_untouched(key, data, seen), **options))
 
 
-def _store(bucket: Typed[V], key: str, value: V, ttl: Ttl | None, **options: Any) -> Steps[str]:
+def _store(bucket: Typed[V], key: str, value: V, ttl: Ttl | None, **options: Any) -> Steps[Written]:
     data = bucket.encode(key, value)
     ttl = bucket.ttl_or(ttl)
-    written = yield from write(
+    return write(
         bucket, _writes.put, key, data, ttl=ttl, content_type=_JSON, bucket_type=bucket.type, **options
     )
-    return written.etag
 
 
 def create(bucket: Typed[V], key: str, value: V, *, ttl: Ttl | None = None) -> Steps[bool]:
@@ -648,6 +703,7 @@ def update(
     r: Quorum | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
+    on_minority: OnMinority | None = None,
 ) -> Steps[V | None]:
     """Passes the value of a key, or None, to `updater`, and stores and returns the result.
 
@@ -661,7 +717,8 @@ def update(
         current = bucket.merged(key, bucket.values_of(key, held)) if held else None
         return bucket.returned(key, "updater", updater(current))
 
-    options: dict[str, Any] = {"meta": meta, "retry_for": retry_for, "r": r, "w": w, "sloppy": sloppy}
+    options: dict[str, Any] = {"meta": meta, "retry_for": retry_for, "sloppy": sloppy}
+    options |= {"r": bucket.r_or(r), "w": bucket.w_or(w), "on_minority": on_minority}
     value, _ = yield from _change(bucket, key, compute, ttl, content_type, **options)
     return value
 
@@ -719,12 +776,19 @@ def patch(
     ttl: Ttl | None = None,
     w: Quorum | None = None,
     sloppy: bool | None = None,
-) -> Steps[None]:
-    """Applies operations from the module `ops` to a document, all or none.
+) -> Steps[PatchedDocument[V]]:
+    """Applies operations from the module `ops` to a document, all or none, and returns the document.
 
     The handle's time to live applies only to a new document.
     """
     is_default = ttl is None and bucket.ttl is not None
-    yield from write(
-        bucket, _writes.patch, key, list(ops), ttl=bucket.ttl_or(ttl), keep_ttl=is_default, w=w, sloppy=sloppy
+    ttl, w = bucket.ttl_or(ttl), bucket.w_or(w)
+    patched = yield from write(
+        bucket, _writes.patch, key, list(ops), ttl=ttl, keep_ttl=is_default, w=w, sloppy=sloppy
     )
+    document = None
+    # An error would make the caller repeat a patch that has been applied.
+    with suppress(InvalidRequestError):
+        if patched.document is not None:
+            document = bucket.decode(key, json.dumps(patched.document).encode())
+    return PatchedDocument(document=document, expires=patched.expires, minority=patched.minority)

@@ -5,7 +5,7 @@ docs/internals/requests.md#repeats-by-a-client explains what they may repeat.
 
 import enum
 from collections.abc import Callable, Mapping
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, replace
 from typing import Any, Final, TypeAlias
 
 from ._buckets import BucketType
@@ -14,8 +14,8 @@ from ._edit import edit_of
 from ._effects import Sleep, Steps, TakeTurn
 from ._errors import AnnealError, PreconditionFailedError, WrongTypeError
 from ._reads import get
-from ._requests import Data, Quorum, Ttl, bytes_of, key_path
-from ._results import Missing, Read, Siblings, Version, Written
+from ._requests import Data, OnMinority, Quorum, Ttl, bytes_of, key_path, read_quorum_of
+from ._results import Missing, Read, Siblings, Version, Written, report_minority
 from ._retry import RETRY_SECONDS, UpdateRetries, kept_losing
 from ._writes import delete, put
 
@@ -65,6 +65,7 @@ def update(
     w: Quorum | None = None,
     sloppy: bool | None = None,
     server_timeout: float | None = None,
+    on_minority: OnMinority | None = None,
 ) -> Steps[Updated | None]:
     """Reads a key, passes the list of its values to `merge`, and writes the result in their place.
 
@@ -86,10 +87,13 @@ def update(
     limits: dict[str, Any] = {"r": r, "sloppy": sloppy, "server_timeout": server_timeout}
     while True:
         try:
-            read = yield from get(caller, bucket, key, **limits)
+            read = yield from get(
+                caller, bucket, key, r=read_quorum_of(r, w), sloppy=sloppy, server_timeout=server_timeout
+            )
         except AnnealError as error:
             yield Sleep(retries.pause_after(error, may_retry=error.is_transient))
             continue
+        report_minority(on_minority, read)
         versions = versions_of(read)
         merged = merge(list(versions))
         if merged is UNCHANGED or (merged is DELETE_KEY and not versions):
@@ -101,9 +105,10 @@ def update(
         while not needs_read:
             try:
                 if isinstance(merged, NoValue):
-                    yield from delete(
+                    deleted = yield from delete(
                         caller, bucket, key, w=w, bucket_type=bucket_type, **{**_basis_of(read), **limits}
                     )
+                    report_minority(on_minority, deleted)
                     return None
                 content = merged if isinstance(merged, Content) else Content(merged)
                 value = bytes_of(content.value)
@@ -116,7 +121,9 @@ def update(
                 )
                 options = {"w": w, **_basis_of(read), **edit, **limits}
                 written = yield from _put_unless_lossy(caller, bucket, key, value, bucket_type, options)
-                return Updated(**vars(written), value=value)
+                report_minority(on_minority, written)
+                marked = replace(written, minority=read.minority or written.minority)
+                return Updated(**vars(marked), value=value)
             except AnnealError as error:
                 has_lost = error.code in ("precondition_failed", "conflict") and not error.may_be_applied
                 needs_read = has_lost or error.code in ("too_many_siblings", "stale")

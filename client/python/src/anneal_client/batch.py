@@ -201,7 +201,15 @@ def run(
     only_reads = not any(operation._is_write for operation in listed)
     path = with_query("/kv/batch", server_timeout, r=r, w=w, sloppy=sloppy)
     body = json_body({"ops": [operation._fields for operation in listed]})
-    call = Call("POST", path, JSON_HEADERS, body, server_timeout, is_safe_to_retry=only_reads)
+    call = Call(
+        "POST",
+        path,
+        JSON_HEADERS,
+        body,
+        server_timeout,
+        is_safe_to_retry=only_reads,
+        is_available_write=w == "available",
+    )
     answer = yield from caller.call(call)
     outcomes = answer.json("results")["results"]
     # A node that is cut off answers a batch with 200, and fails its operations.
