@@ -1,11 +1,12 @@
 import { InvalidArgumentError, Option } from 'commander'
-import type { BucketProperties, NamedBucket } from '../client/index.ts'
+import type { BucketProperties, Marked, NamedBucket } from '../client/index.ts'
 import { amount, roughDuration, showCount, showSize } from '../core/wording.ts'
 import { parseByteSize } from '../server/config/byte-size.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { printable, table } from './common/format.ts'
 import { pointAdviceFor, quorumOption, timeToLive, wholeNumber } from './common/options.ts'
 import { requireConfirmation } from './common/require-confirmation.ts'
+import { noteMinority } from './data/note-minority.ts'
 
 type BucketOptions = Partial<BucketProperties> & { readonly reset?: boolean }
 
@@ -81,17 +82,21 @@ export function registerBucket(program: CliCommand): void {
     )
 }
 
-async function showOrChange({ client, options, print }: Invocation<BucketOptions>, bucket: string) {
+async function showOrChange(
+  { client, options, terminal, print }: Invocation<BucketOptions>,
+  bucket: string
+) {
   const { type, ttl, r, w, maxKeys, maxBytes, reset } = options
   const given = Object.entries({ type, ttl, r, w, maxKeys, maxBytes })
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => [name, value === Infinity ? null : value])
   const unset = { ttl: null, r: null, w: null, maxKeys: null, maxBytes: null }
   const change = { ...(reset && unset), ...Object.fromEntries(given) }
-  const properties = await (reset || given.length > 0
+  const properties: BucketProperties & Marked = await (reset || given.length > 0
     ? client.setBucket(bucket, change)
     : client.bucket(bucket))
   const named = { bucket, ...properties }
+  noteMinority(terminal, 'properties', properties)
   await print(named, () => table(head, [rowOf(named)]))
 }
 

@@ -1,5 +1,6 @@
 import { CommanderError } from 'commander'
 import { AnnealClientError } from '../client/index.ts'
+import { markOf } from '../client/results.ts'
 import { redact } from '../core/redaction.ts'
 import { descriptors, openOutput } from '../server/process/output.ts'
 import { type ExitCode, exitCodes, exitFor, usageExit } from './common/exit.ts'
@@ -43,7 +44,10 @@ export async function runCommand(args: readonly string[], terminal: Terminal): P
     const isFailure = exit.exitCode !== exitCodes.ok && exit.message !== ''
     if (isFailure && args.includes('--json') && !hasOutput) {
       const code = exit.exitCode === exitCodes.usage ? 'usage' : 'failed'
-      const error = thrown instanceof AnnealClientError ? thrown.problem : { code, detail }
+      const error =
+        thrown instanceof AnnealClientError
+          ? { ...thrown.problem, ...markOf(thrown.minority) }
+          : { code, detail }
       await terminal.out(showJson({ error }))
     }
     return exit.exitCode

@@ -1,9 +1,11 @@
+import { readQuorumOf } from '../../client/data-calls.ts'
 import type { DeletedKeys, Quorum } from '../../client/index.ts'
 import { amount } from '../../core/wording.ts'
 import type { Invocation } from '../common/command.ts'
 import { printable } from '../common/format.ts'
 import { requireConfirmation } from '../common/require-confirmation.ts'
 import { clearLine, notify } from '../common/terminal.ts'
+import { noteMinority } from '../data/note-minority.ts'
 import { printKeys } from './ls.ts'
 import { firstCall } from './retry.ts'
 
@@ -11,7 +13,7 @@ export interface DeletePrefixFlags {
   readonly prefix?: string
   readonly dryRun?: boolean
   readonly yes?: boolean
-  readonly r?: Quorum
+  readonly r?: Quorum | undefined
   readonly w?: Quorum
 }
 
@@ -25,9 +27,10 @@ export async function deleteByPrefix(
   prefix: string
 ): Promise<void> {
   const { client, options, terminal, print } = invocation
-  const { dryRun, yes, r, w, json } = options
+  const { dryRun, yes, w, json } = options
+  const r = readQuorumOf(options)
   if (dryRun) {
-    await printKeys(invocation, bucket)
+    await printKeys({ ...invocation, options: { ...options, r } }, bucket)
     if (!json) notify(terminal, 'this was a dry run: nothing was deleted')
     return
   }
@@ -43,16 +46,18 @@ export async function deleteByPrefix(
     shownMs = performance.now()
     notify(terminal, text)
   }
-  const { deleted, spared } = await client
+  const result = await client
     .deletePrefix(bucket, prefix, { r, w, onProgress })
     .finally(() => terminal.stderrIsInteractive && terminal.err(clearLine))
     .catch((thrown: unknown) => {
       notify(terminal, 'the delete is incomplete: run the command again to finish it')
       throw thrown
     })
+  const { deleted, spared } = result
+  const mark = noteMinority(terminal, 'write', result)
   const rest = spared === 0 ? '' : `, and spared ${spared} that changed meanwhile`
   await print(
-    { bucket, prefix, deleted, spared },
+    { bucket, prefix, deleted, spared, ...mark },
     () => `deleted ${amount(deleted, 'key')} ${which}${rest}\n`
   )
 }

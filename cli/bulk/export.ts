@@ -1,11 +1,12 @@
 import { setImmediate as nextTick } from 'node:timers/promises'
-import type { AnnealClient, ListedItem, ListOptions } from '../../client/index.ts'
+import type { AnnealClient, ListedItem, ListOptions, Marked } from '../../client/index.ts'
 import { amount } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import { clearLine, notify } from '../common/terminal.ts'
+import { noteMinority } from '../data/note-minority.ts'
 import { formatLine } from './line-format.ts'
 import { firstCall, pagesOfKeys } from './retry.ts'
 
@@ -15,6 +16,7 @@ export function registerExport(program: CliCommand): void {
     details:
       'Each line has a key with all its siblings. The last line has "more":false, so that `anneal import` notices an export that was cut short. ' +
       'An export is not a snapshot: a key that changes meanwhile may appear in either state. ' +
+      'It needs a majority of the replicas even if the quorum of the bucket is available, unless you pass --r available. ' +
       'Several exports can share a bucket with --start and --end. Import each of their files by itself, so that a cut is noticed.',
     examples: [
       'export users > users.ndjson',
@@ -46,8 +48,16 @@ async function exportBucket(
   // The last key is held back until the scan has ended, because its line marks the end of the export.
   let last: ListedItem | null = null
   let keys = 0
+  let mark: Marked = {}
+  // A page without a majority may lack keys. Only the command line can accept that, and no default can.
+  const list = async (bucket: string, range: ListOptions) => {
+    const page = await client.list(bucket, range)
+    if (page.minority && r !== 'available') return client.list(bucket, { ...range, r: 'quorum' })
+    if (!mark.minority) mark = noteMinority(terminal, 'read', page)
+    return page
+  }
   try {
-    for await (const { items: entries = [] } of oneAhead(pagesOfKeys(client, bucket, listing))) {
+    for await (const { items: entries = [] } of oneAhead(pagesOfKeys({ list }, bucket, listing))) {
       let lines = ''
       for (const entry of entries) {
         if (last !== null) lines += formatLine({ bucket, type }, last, true)

@@ -1,5 +1,5 @@
 import { createReadStream } from 'node:fs'
-import type { AnnealClient, BatchResult, Quorum } from '../../client/index.ts'
+import type { AnnealClient, BatchResult, Marked, Quorum } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import { jsonBodyBytesMax, mebi } from '../../core/limits.ts'
 import { amount, isoTime } from '../../core/wording.ts'
@@ -9,6 +9,7 @@ import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { quorumOption, reviveOption } from '../common/options.ts'
 import { clearLine, notify, type Terminal } from '../common/terminal.ts'
+import { noteMinority } from '../data/note-minority.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { type ImportLimits, limitsOf } from './limits-of.ts'
 import { BadLine, type LineSibling, type ParsedLine, parseLine } from './line-format.ts'
@@ -28,7 +29,7 @@ type ImportCommand = Invocation<{
 }>
 
 /** The result of an import, as `--json` prints it. */
-interface ImportJson {
+interface ImportJson extends Marked {
   readonly lines: number
   readonly written: number
   readonly kept: number
@@ -102,6 +103,7 @@ class ImportReport {
     bad: 0
   }
   readonly badLines: { line: number; detail: string }[] = []
+  mark: Marked = {}
   /** The buckets whose export has begun, and those whose last line has arrived. Undefined stands for lines without a bucket. */
   readonly #begunExports = new Set<string | undefined>()
   readonly #endedExports = new Set<string | undefined>()
@@ -118,10 +120,9 @@ class ImportReport {
     if (more === false) this.#endedExports.add(bucket)
   }
 
-  noteResult(
-    { number, siblings }: KeyLine,
-    { outcome, written = 0, detail = '' }: BatchResult
-  ): void {
+  noteResult({ number, siblings }: KeyLine, result: BatchResult): void {
+    const { outcome, written = 0, detail = '' } = result
+    if (!this.mark.minority) this.mark = noteMinority(this.#terminal, 'write', result)
     if (outcome === undefined) this.noteBadLine(number, detail)
     else this.counts[outcome]++
     if (outcome === 'written') this.counts.siblingsDropped += siblings.length - written
@@ -192,7 +193,8 @@ async function importKeys(invocation: ImportCommand, file?: string): Promise<voi
     siblingsDropped: counts.siblingsDropped,
     bad: counts.bad,
     badLines,
-    cutShort: whyCutShort !== null
+    cutShort: whyCutShort !== null,
+    ...report.mark
   }
   await print(json, () => `${report.summary}\n`)
   if (whyCutShort !== null && !options.partial) {

@@ -5,6 +5,7 @@ import {
   type Quorum,
   type SetOperation
 } from '../../client/index.ts'
+import { markOf } from '../../client/results.ts'
 import { assert } from '../../core/assert.ts'
 import { equalBytes } from '../../core/bytes.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
@@ -137,6 +138,7 @@ export class KeyWriter {
     /** The values that the node has accepted. It leaves out those that have expired. */
     const accepted: Uint8Array[] = []
     let written = 0
+    let isMinority = false
     for (const sibling of ordered) {
       // The first accepted sibling replaces the key's values, and the others join it.
       const ifPresent = accepted.length === 0 && !this.#options.ifAbsent ? 'replace' : 'add'
@@ -162,9 +164,15 @@ export class KeyWriter {
       if (part.outcome === 'expired') continue
       accepted.push(sibling.value)
       written += part.written ?? 0
+      isMinority ||= part.minority === true
     }
     if (accepted.length === 0) return { status: 200, outcome: 'expired', written }
-    return { status: 200, outcome: written > 0 ? 'written' : 'kept', written }
+    return {
+      status: 200,
+      outcome: written > 0 ? 'written' : 'kept',
+      written,
+      ...markOf(isMinority)
+    }
   }
 
   /**

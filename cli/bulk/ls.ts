@@ -1,4 +1,4 @@
-import type { AnnealClient, KeyDetails, ListOptions } from '../../client/index.ts'
+import type { AnnealClient, KeyDetails, ListOptions, Marked } from '../../client/index.ts'
 import { sumOf } from '../../core/lists.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
 import { amount, showSize } from '../../core/wording.ts'
@@ -6,6 +6,7 @@ import { addCommand, type CliCommand, type Invocation } from '../common/command.
 import { joinLines, printable, showIsoTime } from '../common/format.ts'
 import { quorumOption, wholeNumber } from '../common/options.ts'
 import { forStdout, notify, showJson, type Terminal, tabbedLine } from '../common/terminal.ts'
+import { noteMinority } from '../data/note-minority.ts'
 import { pagesOfKeys, withRetries } from './retry.ts'
 
 interface LsOptions extends ListOptions {
@@ -53,6 +54,7 @@ export async function printKeys(
   // A document is printed only when it is complete.
   const pages: { keys: readonly string[]; details: readonly KeyDetails[] }[] = []
   let [found, bytes, escaped] = [0, 0, 0]
+  let mark: Marked = {}
   // One key beyond the limit shows whether there are more.
   const range = {
     prefix,
@@ -64,6 +66,7 @@ export async function printKeys(
     limit: Math.min(limit + 1, pageKeysMax)
   }
   for await (const page of pagesOfKeys(client, bucket, range)) {
+    if (!mark.minority) mark = noteMinority(terminal, 'read', page)
     const keys = page.keys.slice(0, limit - found)
     const details = await withSizes(client, bucket, page.details?.slice(0, keys.length) ?? [], r)
     bytes += sumOf(details, ({ size }) => size ?? 0)
@@ -83,7 +86,7 @@ export async function printKeys(
     const keys = pages.flatMap((page) => page.keys)
     const details = long ? pages.flatMap((page) => page.details.map(documentOf)) : undefined
     const totals = dryRun ? { count: found, bytes } : {}
-    return terminal.out(showJson({ bucket, keys, details, more, ...totals }))
+    return terminal.out(showJson({ bucket, keys, details, more, ...totals, ...mark }))
   }
   if (escaped > 0 && !terminal.isInteractive)
     notify(

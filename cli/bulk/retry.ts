@@ -73,7 +73,7 @@ export function getWithRetries(
 
 /** Yields the keys of a bucket, a page at a time. Errors: `cursor_expired` if the bucket is dropped meanwhile. */
 export async function* pagesOfKeys(
-  client: AnnealClient,
+  client: Pick<AnnealClient, 'list'>,
   bucket: string,
   options: ListOptions
 ): AsyncGenerator<ListResult> {

@@ -51,14 +51,17 @@ export function exitFor(thrown: unknown): CliExit {
   return failedExit(thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown))
 }
 
-function clientExit({ code, status, message, mayBeApplied }: AnnealClientError): CliExit {
+function clientExit({ code, status, message, mayBeApplied, minority }: AnnealClientError): CliExit {
   if (code === 'unreachable') {
     const advice = mayBeApplied
       ? 'the request may have been applied, so it was not sent to another node'
       : 'is a node running there? (--node URL or ANNEAL_NODE names others, with commas)'
     return failedExit(`${message}; ${advice}`)
   }
-  const problem = `${message} (${code})`
+  const doubt = minority
+    ? '; only a minority of the replicas has answered, so this may rest on an old value'
+    : ''
+  const problem = `${message} (${code})${doubt}`
   if (code === 'unauthenticated') {
     const advice = 'this command takes its token from ANNEAL_TOKEN or ANNEAL_TOKEN_FILE'
     return failedExit(`${problem}; ${advice}`)

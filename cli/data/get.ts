@@ -8,6 +8,7 @@ import { failedExit } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import { notify, showJson, type Terminal } from '../common/terminal.ts'
+import { noteMinority } from './note-minority.ts'
 import { valueDocument } from './value-document.ts'
 
 const previewBytesMax = 60
@@ -26,9 +27,10 @@ export function registerGet(program: CliCommand): void {
     .addOption(quorumOption('w', 'ignored by reads'))
     .clusterAction<ReadOptions>(async ({ client, options, terminal }, bucket, key) => {
       const result = await client.get(bucket, key, { r: options.r, context: options.context })
+      const mark = noteMinority(terminal, 'read', result)
       if (!options.json) return show(printable(`${bucket}/${key}`), result, terminal)
       await terminal.out(
-        showJson({ bucket, key, ...resultDocument(result), context: result.context })
+        showJson({ bucket, key, ...resultDocument(result), context: result.context, ...mark })
       )
       if (result.kind !== 'value') throw failedExit()
     })

@@ -4,6 +4,7 @@ import { addCommand, type CliCommand } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
 import { printableJson } from '../common/format.ts'
 import { quorumOption, ttlOption } from '../common/options.ts'
+import { noteMinority } from './note-minority.ts'
 import { readValue } from './read-value.ts'
 
 interface PatchFlags {
@@ -33,6 +34,7 @@ export function registerPatch(program: CliCommand): void {
       const { ops, ttl } = parsePatch(text)
       const { context, ttl: ttlSeconds = ttl, w } = options
       const result = await client.patch(bucket, key, ops, { context, ttlSeconds, w })
+      noteMinority(terminal, 'write', result)
       await print(
         { bucket, key, ...result },
         () => `${printableJson(JSON.stringify(result.document))}\n`

@@ -1,5 +1,7 @@
+import { readQuorumOf } from '../../client/data-calls.ts'
 import { editOf } from '../../client/edit.ts'
 import { type GetResult, hasCode, type WriteResult } from '../../client/index.ts'
+import { markOf } from '../../client/results.ts'
 import { putUnlessLossy, valuesOf } from '../../client/update.ts'
 import { amount } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
@@ -68,7 +70,8 @@ async function putValue(
 ): Promise<WriteResult> {
   const { contentType, ttl: ttlSeconds, r, w, blind, ifMatch, ifAbsent } = options
   const named = { contentType, ttlSeconds, meta: options.meta ? undefined : {} }
-  const readKey = async () => (blind || ifAbsent ? null : client.get(bucket, key, { r }))
+  const readKey = async () =>
+    blind || ifAbsent ? null : client.get(bucket, key, { r: readQuorumOf(options) })
   for (let read = first ?? (await readKey()), losses = 0; ; read = await readKey()) {
     const edit = editOf(read === null ? [] : valuesOf(read), named, { contentType: plainText })
     const revised = read?.kind === 'value' && read.revision !== undefined ? read.etag : undefined
@@ -82,9 +85,11 @@ async function putValue(
       ifMatch: isTied ? revised : ifMatch,
       ifNoneMatch: ifAbsent ? '*' : undefined
     }
-    if (options.context !== undefined) return putUnlessLossy(client, bucket, key, value, put)
+    const mark = markOf(read?.minority)
+    if (options.context !== undefined)
+      return { ...(await putUnlessLossy(client, bucket, key, value, put)), ...mark }
     try {
-      return await client.put(bucket, key, value, put)
+      return { ...(await client.put(bucket, key, value, put)), ...mark }
     } catch (thrown) {
       const hasLost = isTied && hasCode(thrown, 'precondition_failed') && !thrown.mayBeApplied
       if (!hasLost || ++losses > lossesMax) throw thrown

@@ -1,3 +1,4 @@
+import { readQuorumOf } from '../../client/data-calls.ts'
 import type { GetResult, Quorum, WriteResult } from '../../client/index.ts'
 import { amount } from '../../core/wording.ts'
 import type { CliCommand, Invocation } from '../common/command.ts'
@@ -5,6 +6,7 @@ import { usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { ifMatchOption, quorumOption } from '../common/options.ts'
 import { notify } from '../common/terminal.ts'
+import { noteMinority } from './note-minority.ts'
 
 /** The options that `put` and `delete` share. Only `put` has `ifAbsent`. */
 export interface ReadThenWriteOptions {
@@ -35,15 +37,16 @@ export async function readThenWrite(
     read: GetResult | null
   ) => Promise<{ result?: WriteResult; text: string }>
 ): Promise<void> {
-  const { blind, context, r, ifMatch, ifAbsent } = options
+  const { blind, context, ifMatch, ifAbsent } = options
   if (blind && context !== undefined) {
     throw usageExit('--blind and --context cannot be used together')
   }
   const skipsRead = blind || ifAbsent || (context ?? ifMatch) !== undefined
-  const read = skipsRead ? null : await client.get(bucket, key, { r })
+  const read = skipsRead ? null : await client.get(bucket, key, { r: readQuorumOf(options) })
   const { result, text } = await write(read?.context ?? context, read)
   const written = result ?? { context: null, etag: null, expires: null }
   const siblingsSettled = read?.kind === 'siblings' ? read.siblings.length : 0
-  await print({ bucket, key, ...written, siblingsSettled }, () => `${printable(text)}\n`)
+  const mark = noteMinority(terminal, result ? 'write' : 'read', read, result)
+  await print({ bucket, key, ...written, siblingsSettled, ...mark }, () => `${printable(text)}\n`)
   if (siblingsSettled > 0) notify(terminal, `this replaced ${amount(siblingsSettled, 'sibling')}`)
 }
