@@ -32,7 +32,7 @@ interface NodeHandle {
 }
 
 interface Subprocess extends NodeHandle {
-  readonly stdin: { destroy(): void }
+  readonly stdin: NodeHandle & { write(text: string): void; destroy(): void }
   readonly stdout: NodeHandle
   readonly stderr: NodeHandle
 }

@@ -23,6 +23,8 @@ export type Say = (line: string) => void
 interface DemoParts {
   readonly options: DemoOptions
   readonly directory: string
+  /** The first nodes. */
+  readonly planned: readonly DemoNodeFlags[]
   /** It must be open. */
   readonly network: DemoNetwork
   readonly terminal: Terminal
@@ -44,7 +46,7 @@ export class DemoCluster {
   readonly #end: () => void
 
   constructor(parts: DemoParts) {
-    const { options, directory, network, signal } = parts
+    const { planned, network, signal } = parts
     this.#parts = parts
     this.network = network
     const { promise, resolve } = Promise.withResolvers<void>()
@@ -52,10 +54,10 @@ export class DemoCluster {
     this.signal = signal
     this.ended = promise
     this.#end = resolve
-    this.nodes = planDemo(options, directory).map((flags) => this.#createNode(flags))
+    this.nodes = planned.map((flags) => this.#createNode(flags))
   }
 
-  #createNode(flags: DemoNodeFlags): NodeProcess {
+  #createNode({ set: settings = [], ...flags }: DemoNodeFlags): NodeProcess {
     const { options, network, terminal, signal } = this.#parts
     const onLine = (line: string) => terminal.err(`${flags.id} | ${showLogLine(line)}\n`)
     const onCrash = (how: string) => {
@@ -63,11 +65,12 @@ export class DemoCluster {
       notify(terminal, `${flags.id} ${how}; ${this.running.length} still running`)
       const revive = `${commandName} demo revive ${flags.id}${portOption(options.httpPort)}`
       if (this.running.length === 0) this.#end()
-      else terminal.err(`        start it again with: ${revive}\n`)
+      else if (!options.temporary) terminal.err(`        start it again with: ${revive}\n`)
     }
     return new NodeProcess({
       program: annealProgram,
       flags: { ...flags, peer: network.innerAddressOf(flags.peer) },
+      settings,
       env: { ...demoEnvironment(options.nodes, terminal.env), [advertisedPeer]: flags.peer },
       onLine,
       onCrash

@@ -1,6 +1,7 @@
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { portMax } from '../../server/config/address.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
+import { usageExit } from '../common/exit.ts'
 import { directoryName, wholeNumber } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { registerDemoCommands } from './commands.ts'
@@ -23,8 +24,25 @@ export function registerDemo(program: CliCommand): void {
       `the first of consecutive Redis ports (default: ${defaultRedisPort}; none with another --http-port)`,
       port
     )
+    .addOption(
+      new Option(
+        '--temporary',
+        'for tests: run on free ports, print the URLs when ready, and take commands from stdin until it ends'
+      ).conflicts(['data', 'httpPort', 'peerPort', 'redisPort'])
+    )
+    .option(
+      '--set <path=value>',
+      'with --temporary: a setting of every node; may be repeated',
+      (setting: string, earlier: readonly string[] = []) => [...earlier, setting]
+    )
     .hook('preAction', (self) => rejectNpmOptions(self, program.terminal))
     .action(async (options: DemoOptions) => {
+      if (options.temporary) {
+        const { runTemporaryCluster } = await import('./temporary-cluster.ts')
+        return runTemporaryCluster(options, program.terminal)
+      }
+      if (options.set !== undefined)
+        throw usageExit('--set needs --temporary: give a demo its settings in ANNEAL_* variables')
       const { runDemo } = await import('./run-demo.ts')
       await runDemo(options, program.terminal)
     })

@@ -17,6 +17,8 @@ export interface NodeProcessOptions {
   readonly program: string
   /** The flags of `anneal start`, by name. */
   readonly flags: Readonly<Record<'id' | 'data' | 'http' | 'peer' | 'seeds', string>>
+  /** Further settings, as after `--set`. */
+  readonly settings?: readonly string[]
   readonly env: NodeJS.ProcessEnv
   /** A command that replaces itself with the command in its further arguments. */
   readonly launcher?: readonly string[]
@@ -80,8 +82,9 @@ export class NodeProcess {
   }
 
   #spawn(): void {
-    const { program, flags, env, launcher = [], onLine, onCrash } = this.options
+    const { program, flags, settings = [], env, launcher = [], onLine, onCrash } = this.options
     const args = Object.entries(flags).flatMap(([name, value]) => [`--${name}`, value])
+    args.push(...settings.map((setting) => `--set=${setting}`))
     const [command = '', ...rest] = [...launcher, process.execPath, program, 'start', ...args]
     const child = spawn(command, rest, {
       env: { ...env, ANNEAL_PARENT_PIPE: '1' }

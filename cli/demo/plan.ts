@@ -9,6 +9,9 @@ export interface DemoOptions {
   readonly httpPort: number
   readonly peerPort: number
   readonly redisPort?: number
+  readonly temporary?: true
+  /** Further settings of a temporary cluster, each as `path=value`. */
+  readonly set?: readonly string[]
 }
 
 /** The flags of `anneal start` for one node of the demo. */
@@ -20,6 +23,7 @@ export type DemoNodeFlags = {
   readonly redis?: string
   readonly seeds: string
   readonly zone: string
+  readonly set?: readonly string[]
 }
 
 export const defaultHttpPort = 8801

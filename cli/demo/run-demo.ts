@@ -31,8 +31,9 @@ export async function runDemo(options: DemoOptions, terminal: Terminal): Promise
     else cleanups.push(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
     const network = new DemoNetwork()
     cleanups.push(() => network.close())
-    await network.open(planDemo(options, directory).map(({ peer }) => peer))
-    const cluster = new DemoCluster({ options, directory, network, terminal, signal })
+    const planned = planDemo(options, directory)
+    await network.open(planned.map(({ peer }) => peer))
+    const cluster = new DemoCluster({ options, directory, planned, network, terminal, signal })
     cleanups.push(() => cluster.stop())
     await cluster.bootstrap()
     // This writes the cache of members, so that the user's first command finds the other nodes even if the first one is killed.

@@ -8,7 +8,7 @@ import { after, test } from 'node:test'
 import { promisify } from 'node:util'
 import { createClient } from '@redis/client'
 import { waitFor } from '../../cli/common/wait-for.ts'
-import { startTestNode } from '../../client/testing.ts'
+import { startTestCluster, startTestNode } from '../../client/testing.ts'
 
 const root = join(import.meta.dirname, '../..')
 const command = [process.execPath, join(root, 'bin/anneal.js')]
@@ -70,10 +70,23 @@ test('a node cleans up after its test process, whether that is killed or forgets
   }
 })
 
-test('pytest has the fixture anneal_node', { skip: noPytest }, async () => {
+test('a cluster says why it cannot start, and cleans up after a test process that is killed', async () => {
+  await assert.rejects(startTestCluster({ command, settings: { colour: 1 } }), /colour/)
+  assert.deepEqual(await leftOver(), [])
+  const source = `const { startTestCluster } = await import('${root}/client/testing.ts')
+    console.log((await startTestCluster({ command: ${JSON.stringify(command)} })).urls.n2)
+    process.kill(-process.pid, 'SIGKILL')`
+  const child = spawn(process.execPath, ['--input-type=module', '-e', source], { detached: true })
+  const url = await text(child.stdout)
+  assert.match(url, /^http:/)
+  await waitFor('the data to go', null, async () => (await leftOver()).length === 0)
+  await assert.rejects(fetch(url))
+})
+
+test('pytest has the fixtures anneal_node and anneal_cluster', { skip: noPytest }, async () => {
   const file = join(root, 'test/client/python/fixture.py')
   const env = { ...process.env, COMMAND: JSON.stringify(command), PYTHONDONTWRITEBYTECODE: '1' }
   const args = ['-m', 'pytest', '--strict-markers', '-p', 'no:cacheprovider', file]
-  assert.match((await promisify(execFile)(python, args, { env })).stdout, /2 passed/)
+  assert.match((await promisify(execFile)(python, args, { env })).stdout, /3 passed/)
   assert.deepEqual(await leftOver(), [])
 })
