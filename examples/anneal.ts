@@ -1,7 +1,14 @@
 /** What the examples share. Your application imports all but `connect` from 'anneal-client'. */
 import { AnnealClient } from '../client/index.ts'
 
-export { AnnealClient, hasCode, retry, unchanged } from '../client/index.ts'
+export {
+  AnnealClient,
+  AnnealClientError,
+  type CrdtBucket,
+  hasCode,
+  retry,
+  unchanged
+} from '../client/index.ts'
 
 /** Connects to the nodes of `npm start`, or to the comma-separated URLs in ANNEAL_NODE. */
 export function connect(): AnnealClient {

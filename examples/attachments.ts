@@ -26,7 +26,9 @@ export async function filesOf(client: AnnealClient, user: string, limit: number,
 
 /** Deletes a user's files, and returns their number. Close the account first, because later uploads stay. */
 export async function deleteFilesOf(client: AnnealClient, user: string): Promise<number> {
-  const { deleted } = await client.deletePrefix('files', prefixOf(user))
+  // With a majority, the call would succeed while a replica that is down still has the files.
+  const everyReplica = { r: 'all', w: 'all', sloppy: false } as const
+  const { deleted } = await client.deletePrefix('files', prefixOf(user), everyReplica)
   return deleted
 }
 

@@ -4,7 +4,7 @@ import math
 import os
 import secrets
 import threading
-from collections import Counter
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -88,48 +88,6 @@ assert set_email(ada, f"{ada}@example.com") and not set_email(bob, f"{ada}@examp
 assert set_email(ada, f"{ada}@example.org") and set_email(bob, f"{ada}@example.com")
 
 
-# --- Sessions ---
-# `touch` extends a session. Unlike a `put`, it cannot bring back a session that a logout has deleted.
-
-sessions = ConsistentBucket[dict[str, str]](client, "sessions", ttl=1800)
-
-
-@repeatable
-def log_in(user: str) -> str:
-    session_id = secrets.token_urlsafe()
-    sessions.put(session_id, {"user": user})
-    return session_id
-
-
-@repeatable
-def refresh(session_id: str) -> dict[str, str] | None:
-    entry = sessions.get(session_id) if sessions.touch(session_id) else None
-    return entry.value if entry else None
-
-
-@repeatable
-def set_theme(session_id: str, theme: str) -> None:
-    # If another client writes first, this function runs again. If it raises, nothing is written.
-    def change(session: dict[str, str] | None) -> dict[str, str]:
-        if session is None:
-            raise LookupError("the session has ended")
-        return {**session, "theme": theme}
-
-    sessions.update(session_id, change)
-
-
-@repeatable
-def log_out(session_id: str) -> None:
-    sessions.delete(session_id)
-
-
-session_id = log_in(ada)
-set_theme(session_id, "dark")
-assert refresh(session_id) == {"user": ada, "theme": "dark"}
-log_out(session_id)
-assert refresh(session_id) is None
-
-
 # --- A unique name ---
 # Of concurrent claims, exactly one succeeds. Delete the key to free the name.
 
@@ -175,51 +133,97 @@ def allow(user: str, limit: int) -> bool:
 assert [allow(ada, 2) for _ in range(3)] == [True, True, False]
 
 
-# --- A cart on two devices ---
-# `update` runs its function again if another device was first. It takes effect once, so do not mark it
-# `@repeatable`.
+# --- The carts of a shop ---
+# These carts stay writable in a network partition, as docs/how-to/build-a-shop.md explains. A result with
+# `minority` had no majority. A repeated `ops.increment` would count twice, so each line has an id that is
+# chosen before the first attempt. A path is a name, or a list of names.
 
-baskets = ConsistentBucket[list[str]](client, "carts")
-baskets.update(ada, lambda items: [*(items or []), "milk", "tea"])
-baskets.update(ada, lambda items: [item for item in items or [] if item != "milk"])
-assert (basket := baskets.get(ada)) and basket.value == ["tea"]
+carts = CrdtBucket[dict[str, Any]](client, "shop-carts", r="available", w="available")
+REMOVAL_MEMORY_MS = 7 * 86_400_000
 
 
-# --- A cart that merges ---
-# This cart stays writable in a region that is cut off. A document has sets (`ops.add`, `ops.remove`),
-# counters (`ops.increment`) and registers (`ops.set`), and `ops.delete` removes a field. A path is a name, or
-# a list of names such as `["stock", item]`. A repeated `ops.increment` would count twice, so this cart keeps
-# a set of lines, each with an id that is chosen before the first attempt.
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
 
-carts = CrdtBucket[dict[str, Any]](client, "merging-carts")
+
+def add(user: str, item: str, quantity: int) -> str:
+    line_id = secrets.token_hex(16)
+    repeatable(carts.patch)(user, [ops.set(["lines", line_id], {"item": item, "quantity": quantity})])
+    return line_id
 
 
 @repeatable
-def lines_of(cart: str) -> list[dict[str, Any]]:
-    found = carts.get(cart)
-    document = found.value if found else {}
-    return [line for line in document.get("added", []) if line["id"] not in document.get("removed", [])]
+def remove(user: str, line_id: str) -> None:
+    # The id is that of a line which the user has seen, even if this side of a partition has not.
+    carts.patch(user, [ops.set(["removed", line_id], now_ms())])
 
 
-def add(cart: str, item: str, quantity: int) -> None:
-    line = {"id": secrets.token_hex(8), "item": item, "quantity": quantity}
-    repeatable(carts.patch)(cart, [ops.add("added", line)])
+@repeatable
+def lines_of(user: str) -> dict[str, Any]:
+    cart = entry.value if (entry := carts.get(user)) else {}
+    return {key: line for key, line in cart.get("lines", {}).items() if key not in cart.get("removed", {})}
 
 
-def remove(cart: str, item: str) -> None:
-    # A line that another device adds meanwhile stays, and a removed line never returns.
-    if removals := [ops.add("removed", line["id"]) for line in lines_of(cart) if line["item"] == item]:
-        repeatable(carts.patch)(cart, removals)
+def clean_up(user: str) -> None:
+    """Frees the space of removed lines. It raises UnavailableError if a replica is missing."""
+    cart = entry.value if (entry := carts.get(user, r="all", sloppy=False)) else {}
+    for line_id, removed_at in cart.get("removed", {}).items():
+        drop_line = ops.delete(["lines", line_id])
+        if line_id in cart.get("lines", {}):
+            repeatable(carts.patch)(user, [drop_line])
+        # No replica has the line any more, and no copy of its addition is still under way.
+        elif now_ms() - removed_at > REMOVAL_MEMORY_MS:
+            repeatable(carts.patch)(user, [drop_line, ops.delete(["removed", line_id])])
 
 
-def quantities(cart: str) -> Counter[str]:
-    return sum((Counter({line["item"]: line["quantity"]}) for line in lines_of(cart)), Counter())
-
-
-add(ada, "milk", 1)
+milk = add(ada, "milk", 1)
 add(ada, "tea", 2)
-remove(ada, "milk")
-assert quantities(ada) == {"tea": 2}
+remove(ada, milk)
+clean_up(ada)
+assert list(lines_of(ada).values()) == [{"item": "tea", "quantity": 2}]
+
+
+# --- The sessions of a shop ---
+# A session ends after half an hour without a refresh, and after a day at the latest. Only a logout writes
+# `ended`, so a late refresh cannot undo it. The other side of a partition accepts the session until the
+# partition has healed.
+
+client.set_bucket("shop-sessions", type="crdt", ttl=86_400)
+sessions = CrdtBucket[dict[str, Any]](client, "shop-sessions", r="available", w="available")
+
+
+def prefix_of(user: str) -> str:
+    # The quoting keeps the keys of the user "ada/b" out of the prefix of the user "ada".
+    return quote(user, safe="") + "/"
+
+
+def log_in(user: str) -> str:
+    session_id, now = prefix_of(user) + secrets.token_urlsafe(), now_ms()
+    login = ops.set("login", {"user": user, "endsAt": now + 86_400_000})
+    repeatable(sessions.patch)(session_id, [login, ops.set("activeAt", now)])
+    return session_id
+
+
+@repeatable
+def refresh(session_id: str) -> str | None:
+    """Extends a session and returns its user, or None if it has ended."""
+    session = entry.value if (entry := sessions.get(session_id)) else {}
+    login, now = session.get("login"), now_ms()
+    if not login or session.get("ended") or now > min(login["endsAt"], session["activeAt"] + 1_800_000):
+        return None
+    patched = sessions.patch(session_id, [ops.set("activeAt", now)]).document or {}
+    return None if patched.get("ended") else str(login["user"])
+
+
+@repeatable
+def log_out(session_id: str) -> None:
+    sessions.patch(session_id, [ops.set("ended", True)])
+
+
+session_id = log_in(ada)
+assert refresh(session_id) == ada
+log_out(session_id)
+assert refresh(session_id) is None
 
 
 # --- The last orders ---
@@ -227,11 +231,6 @@ assert quantities(ada) == {"tea": 2}
 # stored after newer ones, so a listing cannot serve as a queue.
 
 orders = LwwBucket[dict[str, str]](client, "orders")
-
-
-def prefix_of(user: str) -> str:
-    # The quoting keeps the orders of the user "ada/b" out of the prefix of the user "ada".
-    return quote(user, safe="") + "/"
 
 
 @repeatable
@@ -295,11 +294,12 @@ assert [file["name"] for file in files_of(ada, 2, cursor)[0]] == ["a.png"]
 
 # --- Deleting a user's keys ---
 # `delete_prefix` repeats what fails, and is safe to run again. Close the account first, because later uploads
-# stay.
+# stay. With the quorum "all", it raises an error while a replica is missing. Backups keep the files, and
+# LevelDB's own files may keep the names of the keys.
 
 
 def delete_files_of(user: str) -> int:
-    return client.delete_prefix("files", prefix_of(user)).deleted
+    return client.delete_prefix("files", prefix_of(user), r="all", w="all", sloppy=False).deleted
 
 
 assert delete_files_of(ada) == 3

@@ -1,4 +1,7 @@
-/** Sessions that expire when they are idle, with a logout that no concurrent request can undo. */
+/**
+ * Sessions whose logout holds on every node at once. They need a majority, so they fail on the small side of a partition.
+ * The sessions of `shop.ts` go on working there.
+ */
 import { type AnnealClient, connect, retry } from './anneal.ts'
 
 export interface Session {

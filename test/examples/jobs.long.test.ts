@@ -7,13 +7,12 @@ import { after, before, test } from 'node:test'
 import { promisify } from 'node:util'
 import { AnnealClient, retry } from '../../examples/anneal.ts'
 import * as booking from '../../examples/booking.ts'
-import * as cart from '../../examples/cart.ts'
 import * as tenants from '../../examples/drop-tenant.ts'
 import * as flags from '../../examples/feature-flags.ts'
 import * as orders from '../../examples/last-orders.ts'
-import * as mergingCart from '../../examples/merging-cart.ts'
 import * as limits from '../../examples/rate-limit.ts'
 import * as sessions from '../../examples/sessions.ts'
+import { Shop } from '../../examples/shop.ts'
 import * as accounts from '../../examples/sign-up.ts'
 import { total, transfer } from '../../examples/transfer.ts'
 import * as names from '../../examples/unique-name.ts'
@@ -168,25 +167,26 @@ const jobs: Record<string, (application: Application) => Promise<void>> = {
     assert.ok(await limits.allow(either(0), `other-${round}`, 1000, 3600))
   },
 
-  async 'a cart loses no change of two devices'({ checker, round }) {
-    const [id, other] = [`cart-${round}`, new AnnealClient({ nodes: cluster.urls.toReversed() })]
-    const tea = { item: 'tea', quantity: 2 }
-    await cart.add(checker, id, { item: 'milk', quantity: 1 })
-    await Promise.all([cart.remove(checker, id, 'milk'), times(3, () => cart.add(other, id, tea))])
-    const entry = await retry(() => checker.consistentBucket('carts').get(id))
-    assert.deepEqual(entry?.value, [tea, tea, tea])
-  },
-
-  async 'a merging cart counts each addition once, and a removed item stays removed'(application) {
-    const { a, b, checker, either, round, deliverLateWrites } = application
-    const id = `cart-${round}`
-    await times(6, (index) => mergingCart.add(either(index), id, 'milk', 1))
-    await Promise.all([
-      mergingCart.remove(a, id, 'milk'),
-      times(6, () => mergingCart.add(b, id, 'tea', 2))
+  async 'a cart counts each addition once, and a removed item stays removed'(application) {
+    const { a, b, checker, round, deliverLateWrites } = application
+    const [phone, laptop, viewer] = await Promise.all([
+      Shop.open(a),
+      Shop.open(b),
+      Shop.open(checker)
     ])
+    const user = `user-${round}`
+    const milks = await times(6, (index) => (index % 2 ? phone : laptop).add(user, 'milk', 1))
+    await Promise.all([
+      ...milks.map(({ id }) => phone.remove(user, id)),
+      times(6, () => laptop.add(user, 'tea', 2))
+    ])
+    await viewer.cleanUp(user)
     await deliverLateWrites()
-    assert.deepEqual(await mergingCart.quantities(checker, id), new Map([['tea', 12]]))
+    const { lines } = await viewer.cart(user)
+    assert.deepEqual(
+      lines.map(({ item, quantity }) => [item, quantity]),
+      Array(6).fill(['tea', 2])
+    )
   },
 
   async 'the last orders come once each, the newest first'({ either, round, ...application }) {

@@ -8,9 +8,7 @@ export const outputs: Readonly<Record<string, RegExp>> = {
   'sign-up': /^1 of 20 sign-ups got the address\nit belongs to Ada\n$/,
   transfer: /^the balances: 70, 30\nthe total: 100\n$/,
   'rate-limit': /^10 of 30 requests were allowed\n$/,
-  cart: /^the cart has \[ \{ item: 'tea', quantity: 2 \} \]\n$/,
-  'merging-cart': /^the cart has \{ tea: 3 \}\n$/,
-  'sibling-cart': /^the cart has \[ 'jam', 'tea' \]\n$/,
+  shop: /^the cart has 2 tea\nafter a logout .*: null\n$/,
   'last-orders': /^the last three orders: jam, bread, tea\n$/,
   attachments:
     /^c.png 50000 image\/png, b.png 50000 image\/png\na.png 50000 image\/png\n3 files of ada were deleted\nadam still has 1\n$/,

@@ -11,6 +11,7 @@ const sources = globSync('examples/*.ts', { cwd: root }).map(read)
 for (const page of [
   'README.md',
   'docs/how-to/write-an-application.md',
+  'docs/how-to/build-a-shop.md',
   'docs/how-to/common-jobs.md'
 ]) {
   test(`the code of ${page} is quoted from the examples`, () => {

@@ -49,7 +49,11 @@ class Unlucky:
 for name, value in list(vars(recipes).items()):
     if isinstance(value, ConsistentBucket | CrdtBucket | LwwBucket):
         # The client of the recipes is closed by now.
-        handle = type(value)(checker, value.name, parse=value._typed.parse, ttl=value._typed.ttl)
+        handle = type(value)(
+            checker,
+            value.name,
+            **{option: getattr(value._typed, option) for option in ("parse", "ttl", "r", "w")},
+        )
         setattr(recipes, name, Unlucky(handle))
 recipes.client = Unlucky(checker)
 recipes.data_of = lambda tenant: Unlucky(ConsistentBucket(checker, f"tenant-{tenant}"))
@@ -69,7 +73,7 @@ def race(*actions):
 
 
 for session in race(*[(recipes.log_in, "ada")] * 5):
-    race((recipes.set_theme, session, "dark"), (recipes.refresh, session), (recipes.log_out, session))
+    race((recipes.refresh, session), (recipes.log_out, session), (recipes.refresh, session))
     assert recipes.refresh(session) is None
 
 won = race(*[(recipes.claim, "raced", str(user)) for user in range(6)])
@@ -77,9 +81,10 @@ assert [str(user) for user in range(6) if won[user]] == [checker.get("names", "r
 
 assert sum(race(*[(recipes.allow, "raced", 5)] * 10)) <= 5
 
-race(*[(recipes.add, "raced", "milk", 1)] * 5)
-race((recipes.remove, "raced", "milk"), *[(recipes.add, "raced", "tea", 2)] * 5)
-assert recipes.quantities("raced") == {"tea": 10}
+milks = race(*[(recipes.add, "raced", "milk", 1)] * 5)
+race(*[(recipes.remove, "raced", milk) for milk in milks], *[(recipes.add, "raced", "tea", 2)] * 5)
+race((recipes.clean_up, "raced"))
+assert list(recipes.lines_of("raced").values()) == [{"item": "tea", "quantity": 2}] * 5
 
 race(*[(recipes.place, "raced", "o", datetime(2030, 1, day, tzinfo=UTC), day) for day in range(1, 7)])
 assert recipes.last_orders("raced", 9) == [{"item": day} for day in range(6, 0, -1)]
