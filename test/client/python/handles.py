@@ -16,10 +16,13 @@ from anneal_client import (
     ConsistentBucket,
     CrdtBucket,
     DeletedKeys,
+    DeleteEvent,
     InvalidRequestError,
     LwwBucket,
     PreconditionFailedError,
     SiblingsBucket,
+    SyncedEvent,
+    ValueEvent,
     WrongTypeError,
     batch,
     ops,
@@ -198,6 +201,24 @@ mixed.delete("b")
 assert {"d": 1, "e": 1} in states and sorted(skipped) == ["a", "c", "f"]
 states.close()
 
+# A watch converts the values, and goes on when the first write gives its bucket a type.
+watched = LwwBucket(client, "watched")
+events = watched.watch(on_invalid=lambda key, _: skipped.append(key))
+assert isinstance(next(events), SyncedEvent)
+changes = (event for event in events if not isinstance(event, SyncedEvent))
+watched.put("a", {"n": 1})
+event = next(changes)
+assert isinstance(event, ValueEvent) and (event.key, event.value) == ("a", {"n": 1})
+client.put("watched", "invalid", "{")
+watched.delete("a")
+assert next(event for event in changes if isinstance(event, DeleteEvent)).key == "a"
+events.close()
+with pytest.raises(InvalidRequestError):
+    next(watched.watch())
+skipped.clear()
+assert isinstance(next(watched.watch(on_invalid=lambda key, _: skipped.append(key))), SyncedEvent)
+assert skipped == ["invalid"]
+
 # A read neither replaces the type of a bucket nor gives it one.
 ConsistentBucket(client, "read-typed").ready()
 for read in [
@@ -207,6 +228,7 @@ for read in [
     lambda h: h.page(),
     lambda h: h.delete_prefix("k"),
     lambda h: next(h.mirror()),
+    lambda h: next(h.watch()),
 ]:
     with pytest.raises(WrongTypeError):
         read(LwwBucket(client, "read-typed"))

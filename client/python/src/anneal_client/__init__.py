@@ -56,6 +56,7 @@ from ._results import (
 )
 from ._retry import repeatable
 from ._typed import Entry, EntryPage, PatchedDocument
+from ._typed_watch import ValueEvent
 from ._update import DELETE_KEY, UNCHANGED, Content, NoValue, Updated
 from ._watch import DeleteEvent, Event, PutEvent, SyncedEvent
 
@@ -118,6 +119,7 @@ __all__ = [
     "UnavailableError",
     "Updated",
     "Value",
+    "ValueEvent",
     "Version",
     "Written",
     "WrongTypeError",

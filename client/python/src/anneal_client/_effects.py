@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeAlias, TypeVar
 
 T = TypeVar("T")
+U = TypeVar("U")
 SILENCE_POLL_SECONDS = 0.05
 
 
@@ -87,3 +88,18 @@ Steps: TypeAlias = Generator[Effect, Any, T]
 """An operation with one result."""
 Stream: TypeAlias = Generator[Effect | Emit[T], Any]
 """An operation that emits many items."""
+
+
+def mapped(stream: Stream[T], convert: Callable[[T], U | None]) -> Stream[U]:
+    """Passes the effects of a stream on, and converts its items. It drops an item that becomes None."""
+    outcome = None
+    while True:
+        try:
+            effect = stream.send(outcome)
+        except StopIteration:
+            return
+        if isinstance(effect, Emit):
+            item = convert(effect.item)
+            outcome = None if item is None else (yield Emit(item))
+        else:
+            outcome = yield effect

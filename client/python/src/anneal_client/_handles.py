@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from typing import Any, Concatenate, Generic, ParamSpec
 
-from . import _atomic, _typed
+from . import _atomic, _typed, _typed_watch
 from ._arguments import checked
 from ._async_client import AsyncClient, AsyncLock
 from ._atomic import AsyncAtomicWrite, AsyncTransaction, AtomicWrite, Attempts, Transaction
@@ -74,7 +74,8 @@ class _Handle(Generic[V]):
     get_many = _method(_atomic.get_many)
     entries = _iterator(_typed.entries)
     page = _method(_typed.page)
-    mirror = _iterator(_typed.mirror)
+    watch = _iterator(_typed_watch.watch)
+    mirror = _iterator(_typed_watch.mirror)
     delete_prefix = _method(_typed.delete_prefix)
 
 
@@ -227,7 +228,8 @@ class _AsyncHandle(Generic[V]):
     get_many = _async_method(_atomic.get_many)
     entries = _async_iterator(_typed.entries)
     page = _async_method(_typed.page)
-    mirror = _async_iterator(_typed.mirror)
+    watch = _async_iterator(_typed_watch.watch)
+    mirror = _async_iterator(_typed_watch.mirror)
     delete_prefix = _async_method(_typed.delete_prefix)
 
 

@@ -3,7 +3,6 @@
 import dataclasses
 import enum
 import json
-import math
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -12,12 +11,12 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any, Concatenate, Generic, ParamSpec, TypeAlias, TypeVar, cast
 
-from . import _buckets, _delete_prefix, _listing, _reads, _update, _watch, _writes, batch
+from . import _buckets, _delete_prefix, _listing, _reads, _update, _writes, batch
 from ._buckets import BucketType
 from ._caller import Caller
 from ._delete_prefix import DeletedKeys, OnProgress
 from ._edit import edit_of, oldest_first
-from ._effects import Emit, Sleep, Steps, Stream, T
+from ._effects import Steps, Stream, T, mapped
 from ._errors import (
     AccessDeniedError,
     AnnealError,
@@ -32,7 +31,7 @@ from ._errors import (
 from ._kept_fields import OldPart, exact_float, has_hidden_fields, with_untouched_parts
 from ._requests import OnMinority, Quorum, Ttl, change_by_json
 from ._results import Marked, Missing, Read, Siblings, Value, Version, Written, report_minority
-from ._retry import RETRY_SECONDS, Backoff, Retries
+from ._retry import RETRY_SECONDS, Backoff
 from ._update import NoValue
 from .ops import Op
 
@@ -484,7 +483,7 @@ def entries(
             sloppy=sloppy,
             on_minority=on_minority,
         )
-        yield from _mapped(items, convert)
+        yield from mapped(items, convert)
         if skipped == 0 or limit is None:
             return
         # Skipped keys do not count towards the limit, because a short page would look like the end.
@@ -530,54 +529,6 @@ def page(
         valid += [entry for read in found.items if (entry := bucket.valid_entry_of(read, on_invalid))]
         if (cursor := found.cursor) is None or len(valid) >= limit:
             return EntryPage(entries=valid, cursor=cursor, minority=minority)
-
-
-def mirror(
-    bucket: Typed[V], *, prefix: str | None = None, on_invalid: OnInvalid | None = None
-) -> Stream[dict[str, V]]:
-    """Yields all values by their keys once it has loaded them, and again after each change.
-
-    It treats an invalid value as `entries` does.
-    """
-    retries = Retries(math.inf)
-    while not bucket.caller.is_closed:
-        try:
-            yield from check_type(bucket)
-            break
-        except AnnealError as error:
-            yield Sleep(retries.pause_after(error, may_retry=error.is_transient))
-    previous: dict[str, Value | Siblings] = {}
-
-    def convert(state: dict[str, Value | Siblings]) -> dict[str, V]:
-        nonlocal previous
-        values = {}
-        for key, read in state.items():
-            try:
-                values[key] = bucket.entry_of(read).value
-            except InvalidRequestError as error:
-                if on_invalid is None:
-                    raise
-                if previous.get(key) != read:
-                    on_invalid(key, error)
-        previous = state
-        return values
-
-    yield from _mapped(_watch.mirror(bucket.caller, bucket.name, prefix=prefix), convert)
-
-
-def _mapped(stream: Stream[T], convert: Callable[[T], V | None]) -> Stream[V]:
-    """Passes the effects of a stream on, and converts its items. It drops an item that becomes None."""
-    outcome = None
-    while True:
-        try:
-            effect = stream.send(outcome)
-        except StopIteration:
-            return
-        if isinstance(effect, Emit):
-            item = convert(effect.item)
-            outcome = None if item is None else (yield Emit(item))
-        else:
-            outcome = yield effect
 
 
 def put(
