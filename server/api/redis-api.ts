@@ -47,6 +47,8 @@ export type CountingReplicas = 'any' | 'complete'
 export interface ConsistentBucketsApi {
   /** Returns the type as this node knows it. A bucket that was never changed has the type `siblings`. */
   typeOf(bucket: string): BucketType
+  /** Returns the number of the bucket's generation, as this node knows it. A flush raises it. */
+  generationOf(bucket: string): number
   /** Gives a bucket the type `consistent`. Errors: those of `changeBucket`. */
   makeConsistent(bucket: string): Promise<unknown>
   /** Deletes all keys of those buckets that are consistent. Errors: those of `flushBuckets`. */

@@ -214,7 +214,10 @@ export class AtomicWrites implements TransactionHost {
       const outcome = await attempt(turn)
       if (outcome.kind !== 'conflict') return outcome
       this.counters.conflicts++
-      const isOver = patience.leftMs < patience.timeoutMs / 2 || call.request.hasLeft?.()
+      // The first attempt of a snapshot may have waited long without taking its place in any line.
+      const hasHadTurn = turn === 'later' || hasWrites(call.parts) || call.patience !== undefined
+      const isLate = hasHadTurn && patience.leftMs < patience.timeoutMs / 2
+      const isOver = isLate || call.request.hasLeft?.()
       if (outcome.hasReceipt || isOver) return outcome
       // The transaction that was in the way has probably made the check fail. A read finds that out without a lock.
       const { key, conditions } = call.parts[outcome.place] ?? call.anchor
@@ -324,6 +327,9 @@ function errorOf(
     const message = `the check of the key ${JSON.stringify(key)} has failed, so nothing was written: read the keys again`
     return new AnnealError('precondition_failed', message, details)
   }
-  const message = `other requests kept the key ${JSON.stringify(key)} too busy for this call, so nothing was written: make the call again, with a new Idempotency-Key if it had one`
+  const advice = hasWrites(call.parts)
+    ? ', so nothing was written: make the call again, with a new Idempotency-Key if it had one'
+    : ': make the call again, or give it a longer timeout'
+  const message = `other requests kept the key ${JSON.stringify(key)} too busy for this call${advice}`
   return new AnnealError('conflict', message, details)
 }

@@ -38,6 +38,7 @@ function consistentBucketsOf(node: Node): ConsistentBucketsApi {
   const listingMs = config.http.defaultTimeoutMs
   return {
     typeOf: (bucket) => cluster.propertiesOf(bucket).type,
+    generationOf: (bucket) => cluster.generationOf(bucket).number,
     makeConsistent: (bucket) => changeBucket(node, bucket, { type: 'consistent' }),
     empty: (buckets) => flushBuckets(node, buckets),
     acrossGenerations: (bucket, access, request, attempt) =>

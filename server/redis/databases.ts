@@ -85,33 +85,50 @@ export class Databases {
     this.#timeoutMs = environment.config.http.defaultTimeoutMs
   }
 
-  /** Runs a command on a key. Errors: `wrong_type`, and those of `changeBucket` and `CommandRouter.run`. */
+  /** Returns the generation of a database's bucket, or undefined if the database has yet to be created. */
+  generationOf(database: number): number | undefined {
+    const bucket = bucketOf(database)
+    return this.#exists(bucket) ? this.#buckets.generationOf(bucket) : undefined
+  }
+
+  /**
+   * Runs a command on a key. With `generation`, it runs only in that one, and has an empty result in any other.
+   * Errors: `wrong_type`, and those of `changeBucket` and `CommandRouter.run`.
+   */
   run(
     client: Client,
     database: number,
     key: string,
     command: Command,
-    request: RequestRecord
+    request: RequestRecord,
+    generation?: number
   ): Promise<CommandReply> {
     const bucket = bucketOf(database)
     return this.#inBucket(client, bucket, request, {
       access: 'write',
-      run: () => this.#buckets.run(bucket, storedKeyOf(key), command, request),
+      run: () =>
+        this.#hasEnded(bucket, generation)
+          ? Promise.resolve(this.#replyOf(noBytes))
+          : this.#buckets.run(bucket, storedKeyOf(key), command, request),
       runIfMissing: () => this.#readMissing(storedKeyOf(key), command)
     })
   }
 
-  /** Reads and writes several keys at one instant. Errors: those of `run` and `ComputedWrite.run`. */
+  /** Reads and writes several keys at one instant. `generation` is as in `run`. Errors: those of `run` and `ComputedWrite.run`. */
   compute(
     client: Client,
     database: number,
     computation: Computation,
-    request: RequestRecord
+    request: RequestRecord,
+    generation?: number
   ): Promise<Pick<Computed, 'result'> | LackOfRoom> {
     const bucket = bucketOf(database)
     return this.#inBucket(client, bucket, request, {
       access: 'write',
-      run: () => this.#buckets.compute(bucket, computation, request),
+      run: () =>
+        this.#hasEnded(bucket, generation)
+          ? Promise.resolve({ result: noBytes })
+          : this.#buckets.compute(bucket, computation, request),
       runIfMissing: async () => {
         const found = computation.keys.map(() => unwrittenKey)
         const computed = await computation.compute(found, Math.floor(this.#environment.clock.now()))
@@ -207,7 +224,7 @@ export class Databases {
 
   /** Answers a command on this node, as the proposer would for a key that was never written. Errors: `forbidden` for a write. */
   async #readMissing(key: Buffer, { change, argument }: Command): Promise<CommandReply> {
-    const { nodeId: proposer, clock } = this.#environment
+    const { clock } = this.#environment
     const circumstances = {
       key,
       nowMs: Math.floor(clock.now()),
@@ -217,15 +234,24 @@ export class Databases {
     }
     const { next, result = noBytes } = await change.apply(null, argument, circumstances)
     refuseFirstWrite(next)
+    return this.#replyOf(result)
+  }
+
+  /** Returns the reply to a command that has reached no proposer. */
+  #replyOf(result: Uint8Array): CommandReply {
     return {
       result,
       revision: 0n,
       expiresAtMs: 0,
       hasReceipt: false,
-      proposer,
+      proposer: this.#environment.nodeId,
       answered: 0,
       asked: 0
     }
+  }
+
+  #hasEnded(bucket: string, generation: number | undefined): boolean {
+    return generation !== undefined && generation !== this.#buckets.generationOf(bucket)
   }
 
   #exists(bucket: string): boolean {

@@ -35,6 +35,8 @@ export interface WatchedKey {
   readonly database: number
   readonly key: string
   readonly revision: bigint
+  /** See `KeyWork.generation`. */
+  readonly generation: number | undefined
 }
 
 /** The state that a client's commands set on its connection. The gateway sees the session as the caller of each request. */

@@ -34,7 +34,11 @@ export function transactionOf(
   parts: readonly CommandsOnKeys[],
   options: ComputationOptions
 ): Computation {
-  const byKey = Map.groupBy(parts, ({ key }) => key)
+  // In a fixed order, transactions on the same keys are recognised as such.
+  const byKey = Map.groupBy(
+    parts.toSorted((a, b) => Number(a.key > b.key) - Number(a.key < b.key)),
+    ({ key }) => key
+  )
   const names = [...byKey.keys()]
   return {
     keys: [...byKey].map(([key, same]) => ({
@@ -46,6 +50,7 @@ export function transactionOf(
     roomBytes: options.replyBytesMax,
     async compute(found, nowMs) {
       const effects: Effect[] = []
+      const nexts: Effect['next'][] = names.map(() => undefined)
       for (const { key, commands, watchedRevision } of parts) {
         const own = { ...options, watchedRevision }
         const effect = await runListHere(
@@ -57,12 +62,13 @@ export function transactionOf(
         // The watched key has changed.
         if (effect.result === undefined) return { nexts: [], result: noBytes, restsOnTime: false }
         effects.push(effect)
+        nexts[names.indexOf(key)] = effect.next
       }
       const results = effects.map(({ result = noBytes }) => result)
       const neededBytes = sumOf(results, (result) => neededReplyBytes(result) ?? result.length)
       if (neededBytes > options.replyBytesMax) return { neededBytes }
       return {
-        nexts: effects.map(({ next }) => next),
+        nexts,
         result: joinedResult(results),
         restsOnTime: effects.some(({ restsOnTime }) => restsOnTime)
       }

@@ -34,6 +34,8 @@ export interface KeyWork {
   /** One for each key. Only a transaction or a rename has several. */
   readonly parts: readonly CommandsOnKeys[]
   readonly isReadOnly: boolean
+  /** The generation of the database at a WATCH. The work does not run in another, because a flush hides that a missing key was set. */
+  readonly generation?: number | undefined
 }
 
 /** The reply to each command of a `KeyWork` in the order of its parts, or null if the watched key has changed and nothing has run. */
@@ -296,7 +298,7 @@ export class KeyQueues {
   /** Gives a list to the proposer of its key, or to the atomic layer if it has several. */
   #send(list: List, ticket: Ticket): Promise<Pick<Computed, 'result'> | LackOfRoom> {
     const { session, databases, limits } = this.#options
-    const { kind, database, parts } = list.first.work
+    const { kind, database, parts, generation } = list.first.work
     const [part, other] = parts
     assert(part !== undefined, 'work has a key')
     const options = {
@@ -310,7 +312,14 @@ export class KeyQueues {
     }
     if (other === undefined) {
       const commands = list.jobs.flatMap(({ work }) => commandsOf(work))
-      return databases.run(session, database, part.key, listCommand(commands, options), ticket)
+      return databases.run(
+        session,
+        database,
+        part.key,
+        listCommand(commands, options),
+        ticket,
+        generation
+      )
     }
     const computation =
       kind === 'rename'
@@ -319,7 +328,7 @@ export class KeyQueues {
             list.jobs.flatMap(({ work }) => work.parts),
             options
           )
-    return databases.compute(session, database, computation, ticket)
+    return databases.compute(session, database, computation, ticket, generation)
   }
 
   #adaptScriptWindow(result: Uint8Array): void {

@@ -73,7 +73,7 @@ export function transactionHandlers(find: FindHandler): Handler[] {
     define('watch', -2, watch, {
       keys: [1, -1, 1],
       runsAlone: true,
-      note: 'A connection can watch one key at a time. After a WATCH that has failed, the next EXEC fails too.'
+      note: 'A connection can watch one key at a time. After a WATCH that has failed, the next EXEC fails too. It also fails after a flush of the database. The watched key counts among the keys of the transaction.'
     }),
     define('unwatch', 1, ({ session }) => {
       session.watched = null
@@ -134,10 +134,14 @@ async function watch(
     session.watched = earlier
     return ok
   }
+  const { databases } = services
+  const before = databases.generationOf(database)
   const { revision } = await session.admit('redisRead', (ticket) =>
-    services.databases.run(session, database, key, readRevision, ticket)
+    databases.run(session, database, key, readRevision, ticket)
   )
-  session.watched = { database, key, revision }
+  // The read may have created the database.
+  const generation = before ?? databases.generationOf(database)
+  session.watched = { database, key, revision, generation }
   return ok
 }
 
@@ -168,7 +172,7 @@ async function execute(call: CommandCall, find: FindHandler): Promise<HandlerRep
     if (obstacle !== null && !isLargeDelete(keys)) admitBatch(call, 'exec', obstacle)
     hasRun = watched === null
     if (obstacle !== null) await runAsBatch(call, keys)
-    else hasRun = await runAtomically(call, keys)
+    else hasRun = await runAtomically(call, keys, watched?.generation)
   } finally {
     if (!hasRun) {
       session.database = database
@@ -267,7 +271,8 @@ async function runAsBatch(call: CommandCall, keys: readonly HeldKey[]): Promise<
 /** Runs the commands on keys of one database at one instant. Resolves with false if a key no longer has its watched revision. */
 async function runAtomically(
   { pipeline }: CommandCall,
-  keys: readonly HeldKey[]
+  keys: readonly HeldKey[],
+  generation?: number
 ): Promise<boolean> {
   const [first] = keys
   if (first === undefined) return true
@@ -275,6 +280,7 @@ async function runAtomically(
   const replies = await pipeline.run({
     kind: 'transaction',
     database: first.database,
+    generation,
     parts: keys.map(({ key, watchedRevision, held }) => ({
       key,
       watchedRevision,

@@ -103,6 +103,18 @@ test('after WATCH, a transaction on other keys runs only if the watched key is u
   assert.equal((await send('WATCH guard', ...multi('INCR x', 'INCR y'))).at(-1), '*2 :1 :1')
 })
 
+test('a transaction does not run after its missing watched key was set and flushed', async (t) => {
+  const [send, other] = [await client(t, 1), await client(t, 2)]
+  await Promise.all([send('SELECT 5'), other('SELECT 5')])
+  assert.equal((await send('WATCH f', ...multi('SET g 1'))).at(-1), '*1 +OK')
+  for (const commands of [['SET f 2'], ['SET g 2']]) {
+    await other('FLUSHDB')
+    await send('GET f', 'WATCH f')
+    await other('SET f 1', 'FLUSHDB')
+    assert.equal((await send(...multi(...commands))).at(-1), '*-1')
+  }
+})
+
 test('reads of one connection that share a key have their own replies, and never go back', async (t) => {
   const [send, other] = [await client(t, 1), await client(t, 2)]
   const users = range(70)

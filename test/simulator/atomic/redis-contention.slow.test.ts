@@ -110,7 +110,10 @@ test('workers that fill the same keys read nothing, and share their transactions
     ['set', key, 'new'],
     ['expire', key, '300']
   ])
-  const durations = await sim.settle(keepActing(64, 1, (i) => multi(i, setMany)))
+  const inOtherOrder = setMany.slice(6).concat(setMany.slice(0, 6))
+  const durations = await sim.settle(
+    keepActing(64, 1, (i) => multi(i, i % 2 ? setMany : inOtherOrder))
+  )
   assert.deepEqual(
     steps.filter((step) => /^(read|check)/.test(step)),
     []
@@ -252,4 +255,41 @@ test('a wait for the anchor does not shorten a time to live', async () => {
   )
   const [leftMs] = repliesOf((await sim.settle(one(1, 'pttl', 'a'))).result)
   assert.ok(numberIn(String(leftMs)) > 800, String(leftMs))
+})
+
+test('snapshots over HTTP succeed beside transfers on all their keys', async () => {
+  const { sim, multi, keepActing } = await start(10)
+  const transfers = keepActing(9, 5000, (i) => {
+    const from = sim.random.pick(sixteen)
+    const to = sim.random.pick(sixteen.filter((key) => key !== from))
+    return multi(i, [
+      ['decr', from],
+      ['incr', to]
+    ])
+  })
+  const snapshots = keepActing(3, 5000, async (i) => {
+    const views = await sim.nodeAt(i).atomic.read('redis-0', sixteen, {})
+    assert.equal(sum(views.map(({ siblings }) => Number(String(siblings[0].value)))), 0)
+  })
+  const [, durations] = await sim.settle(Promise.all([transfers, snapshots]))
+  assert.ok(Math.max(...durations) < 2500, `${durations}`)
+})
+
+test('workers that fill overlapping keys all succeed', async () => {
+  const { sim, multi, keepActing } = await start(5)
+  const fill = (i) => {
+    const keys = range(24)
+      .map((n) => [sim.random.fraction(), `k${n}`])
+      .sort()
+      .slice(0, 12)
+    return multi(
+      i,
+      keys.flatMap(([, key]) => [
+        ['set', key, '1'],
+        ['expire', key, '100']
+      ])
+    )
+  }
+  const durations = await sim.settle(keepActing(32, 1, fill))
+  assert.ok(Math.max(...durations) < 15_000, `${durations}`)
 })
