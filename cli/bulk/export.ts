@@ -8,7 +8,7 @@ import { quorumOption } from '../common/options.ts'
 import { clearLine, notify } from '../common/terminal.ts'
 import { noteMinority } from '../data/note-minority.ts'
 import { formatLine } from './line-format.ts'
-import { firstCall, pagesOfKeys } from './retry.ts'
+import { firstCall, pagesOfKeys, wholePages } from './retry.ts'
 
 export function registerExport(program: CliCommand): void {
   addCommand(program, 'export', {
@@ -49,10 +49,8 @@ async function exportBucket(
   let last: ListedItem | null = null
   let keys = 0
   let mark: Marked = {}
-  // A page without a majority may lack keys. Only the command line can accept that, and no default can.
   const list = async (bucket: string, range: ListOptions) => {
-    const page = await client.list(bucket, range)
-    if (page.minority && r !== 'available') return client.list(bucket, { ...range, r: 'quorum' })
+    const page = await wholePages(client).list(bucket, range)
     if (!mark.minority) mark = noteMinority(terminal, 'read', page)
     return page
   }

@@ -7,7 +7,7 @@ import { joinLines, printable, showIsoTime } from '../common/format.ts'
 import { quorumOption, wholeNumber } from '../common/options.ts'
 import { forStdout, notify, showJson, type Terminal, tabbedLine } from '../common/terminal.ts'
 import { noteMinority } from '../data/note-minority.ts'
-import { pagesOfKeys, withRetries } from './retry.ts'
+import { pagesOfKeys, wholePages, withRetries } from './retry.ts'
 
 interface LsOptions extends ListOptions {
   readonly long?: boolean
@@ -65,7 +65,7 @@ export async function printKeys(
     details: long || dryRun,
     limit: Math.min(limit + 1, pageKeysMax)
   }
-  for await (const page of pagesOfKeys(client, bucket, range)) {
+  for await (const page of pagesOfKeys(dryRun ? wholePages(client) : client, bucket, range)) {
     if (!mark.minority) mark = noteMinority(terminal, 'read', page)
     const keys = page.keys.slice(0, limit - found)
     const details = await withSizes(client, bucket, page.details?.slice(0, keys.length) ?? [], r)

@@ -85,3 +85,14 @@ export async function* pagesOfKeys(
     page = await withRetries(() => client.list(bucket, { ...options, cursor }))
   }
 }
+
+/** A page without a majority may lack keys. This lister accepts one only if its range names `available`, and not for a default. */
+export function wholePages(client: Pick<AnnealClient, 'list'>): Pick<AnnealClient, 'list'> {
+  return {
+    async list(bucket, range) {
+      const page = await client.list(bucket, range)
+      const isWhole = !page.minority || range?.r === 'available'
+      return isWhole ? page : client.list(bucket, { ...range, r: 'quorum' })
+    }
+  }
+}

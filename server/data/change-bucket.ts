@@ -1,6 +1,7 @@
 import { AnnealError, notReady, withDetails } from '../../core/errors.ts'
 import { distinct } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
+import { createSleeper } from '../../core/waiting.ts'
 import { names } from '../../core/wording.ts'
 import {
   isDecidingQuorum,
@@ -30,7 +31,7 @@ import type { EncodedRecord } from '../cluster/table/records.ts'
 import type { Peers } from '../peers/peers.ts'
 import { type Reach, spread } from '../peers/spread-records.ts'
 import type { DiskWatch } from '../process/disk-watch.ts'
-import { checkQuorumLevel } from '../quorum/available-quorum.ts'
+import { checkQuorumLevel, majorityWaitMsMax } from '../quorum/available-quorum.ts'
 import type { Listings } from '../quorum/list/listings.ts'
 import type { BucketTransitions } from './bucket-transitions.ts'
 import type { DataService } from './data-service.ts'
@@ -78,8 +79,9 @@ export function changeBucket(
 }
 
 /**
- * Like `changeBucket`, but needs no majority if the bucket already has these properties, as far as this node knows. So an
- * application that sets them at its start can start during a partition. `onMinority` is called in that case.
+ * Like `changeBucket`, but if the bucket already has these properties, as far as this node knows, it waits for a majority only
+ * as the quorum `available` does. So an application that sets them at its start can start during a partition. `onMinority` is
+ * called in that case.
  */
 export async function ensureProperties(
   node: BucketCoordinator,
@@ -87,18 +89,21 @@ export async function ensureProperties(
   change: Partial<BucketProperties>,
   onMinority: () => void
 ): Promise<BucketRecord> {
-  const before = node.cluster.bucketRecord(bucket)
-  try {
-    return await changeBucket(node, bucket, change)
-  } catch (thrown) {
-    const { code } = AnnealError.from(thrown)
-    const after = node.cluster.bucketRecord(bucket)
-    const hasNoMajority = code === 'quorum_unavailable' || code === 'overloaded'
-    if (!hasNoMajority || !hasProperties(before, change) || !hasProperties(after, change))
-      throw thrown
-    onMinority()
-    return after
-  }
+  const hasThem = () => hasProperties(node.cluster.bucketRecord(bucket), change)
+  if (!hasThem()) return changeBucket(node, bucket, change)
+  const call = new BucketCall(node, bucket)
+  const changing = call.run(() => call.change(change))
+  const sleeper = createSleeper(node.timers)
+  const early = await Promise.race([changing, sleeper.sleep(majorityWaitMsMax)])
+    .catch((thrown: unknown) => {
+      const { code } = AnnealError.from(thrown)
+      if (code !== 'quorum_unavailable' && code !== 'overloaded') throw thrown
+    })
+    .finally(sleeper.close)
+  if (early || !hasThem()) return changing
+  call.end()
+  onMinority()
+  return node.cluster.bucketRecord(bucket)
 }
 
 /** A record in a transition does not count, because the bucket may have been dropped. */
@@ -168,9 +173,13 @@ class BucketCall {
     } catch (thrown) {
       throw withOutcome(thrown, [this])
     } finally {
-      // A transition may outlast the call, and must propose nothing once the client has its answer.
-      this.#deadlineMs = this.#node.clock.monotonic()
+      this.end()
     }
+  }
+
+  /** The work or a transition may outlast the call, and must propose nothing once the client has its answer. */
+  end(): void {
+    this.#deadlineMs = this.#node.clock.monotonic()
   }
 
   async change(change: Partial<BucketProperties>): Promise<void> {

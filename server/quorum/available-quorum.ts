@@ -10,7 +10,7 @@ import type { Quorum, ReplicaFilter } from '../../ring/quorum.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
 import type { RequestDeadline } from '../process/request-record.ts'
 
-const majorityWaitMsMax = 1000
+export const majorityWaitMsMax = 1000
 
 /** How long a step of a request waits for a majority. Half of a short timeout is left for the smaller quorum. */
 export function majorityWaitMs({ leftMs }: RequestDeadline): number {

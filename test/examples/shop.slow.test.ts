@@ -250,7 +250,7 @@ describe('while n3 is cut off', () => {
       ['delete notes none', 0],
       ['delete plain cli --w available', 0],
       ['import', 0, '{"bucket":"notes","key":"cli","text":"1"}\n'],
-      ['delete notes --prefix cli --dry-run', 0],
+      ['delete notes --prefix cli --dry-run --w available', 0],
       ['delete notes --prefix cli --yes --w available', 0],
       ['bucket notes --r available', 0]
     ] as const) {
@@ -262,7 +262,11 @@ describe('while n3 is cut off', () => {
       )
       assert.match(outcome.stderr, /only a minority/, line)
     }
-    for (const line of ['export notes', 'delete notes --prefix a/ --yes']) {
+    for (const line of [
+      'export notes',
+      'delete notes --prefix a/ --yes',
+      'delete notes --prefix a/ --dry-run'
+    ]) {
       const { exitCode, stdout } = await anneal(line)
       assert.deepEqual([line, exitCode, stdout], [line, 3, ''])
     }

@@ -173,7 +173,8 @@ function adviceFor(
       `repair the network of ${liveness.names(cutOff)}, or send the clients to other members`
   ].filter(Boolean)
   const advice = steps.join('; ') || 'see `anneal node status`'
-  return down.length === 0 ? advice : `${advice}. Until then, a lower \`r\` or \`w\` may succeed`
+  const meanwhile = 'Until then, requests with the quorum `available` may succeed'
+  return down.length === 0 ? advice : `${advice}. ${meanwhile}`
 }
 
 /**

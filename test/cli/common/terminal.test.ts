@@ -7,8 +7,8 @@ const tricky = fc.string({
   unit: fc.constantFrom('\n', '\u009b', '\u202e', '\u{e0001}', '\\', 'u{', 'a}', '5c}', '"', 'é')
 })
 
-test('JSON has no control character but its line ends, and stays equal', () => {
-  fc.assert(
+test('JSON has no control character but its line ends, and stays equal', async () => {
+  await fc.assert(
     fc.property(tricky, (text) => {
       const shown = showJson({ [text]: text })
       assert.doesNotMatch(shown.replaceAll('\n', ''), /\p{C}/u)
@@ -17,9 +17,9 @@ test('JSON has no control character but its line ends, and stays equal', () => {
   )
 })
 
-test('a printed name can be read back, on a terminal and in a pipe', () => {
+test('a printed name can be read back, on a terminal and in a pipe', async () => {
   const unescaped = (_, hex) => String.fromCodePoint(Number.parseInt(hex, 16))
   const isReadBack = (name, isInteractive) =>
     forStdout({ isInteractive }, name).replaceAll(/\\u\{(\w+)\}/g, unescaped) === name
-  fc.assert(fc.property(tricky, fc.boolean(), isReadBack), { examples: [['\\u{a}', false]] })
+  await fc.assert(fc.property(tricky, fc.boolean(), isReadBack), { examples: [['\\u{a}', false]] })
 })

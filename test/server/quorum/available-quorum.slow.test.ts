@@ -172,6 +172,18 @@ test('setting the properties that a bucket has needs no majority, and any other 
     await assert.rejects(ensure({ ...present, ...other }), { code: 'quorum_unavailable' })
 })
 
+test('setting the present properties waits a second for slow links, and cannot undo a later change', async () => {
+  const { cluster, n1, n3, run, slow } = await startShop()
+  slow(n3, 1500)
+  const { isMinority, tookMs } = await run(({ onMinority }) =>
+    ensureProperties(n3, 'carts', { type: 'crdt', ttlSeconds: null }, onMinority)
+  )
+  assert.deepEqual({ isMinority, tookMs }, { isMinority: true, tookMs: 1000 })
+  await run(() => changeBucket(n1, 'carts', { ttlSeconds: 60 }))
+  await cluster.time.advance(30_000)
+  for (const node of [n1, n3]) assert.equal(node.cluster.propertiesOf('carts').ttlSeconds, 60)
+})
+
 test('below its feature level, requests and buckets are refused the quorum', async () => {
   const { n1, run } = await start(3, ['cluster.maxFeatureLevel=4'])
   const refused = { code: 'bad_parameter', message: /=available needs feature level 5.*upgrade/ }
