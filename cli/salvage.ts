@@ -32,12 +32,8 @@ async function salvage(data: string): Promise<SalvageResult> {
     throw failedExit(`${data} has no database: give the data directory of one node`)
   keepFilesPrivate()
   await claimDirectory(data)
-  const lock = await lockDirectory(data)
-  try {
-    return await salvageDatabase(data)
-  } finally {
-    await lock.release()
-  }
+  await using _lock = await lockDirectory(data)
+  return await salvageDatabase(data)
 }
 
 const nextSteps =

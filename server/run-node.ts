@@ -117,39 +117,36 @@ export async function runNode(start: NodeStart, extraRoutes: ExtraRoutes): Promi
   const tracer = await openTracing(config, log)
   await claimDirectory(data, featureLevelMaxOf(config))
   await checkProtections(config)
-  const lock = await lockDirectory(data)
-  try {
-    const parts: ProcessParts = {
-      stopping,
-      settings,
-      supervisor,
-      processMetrics: createProcessMetrics(),
-      extraRoutes,
-      log,
-      auditLog: lines,
-      keys: await clusterKeys(config, log),
-      tls,
-      directoryMark: lock.mark,
-      usage: usageProbe(data),
-      tracer,
-      eventLoopDelayMs: watchEventLoop()
-    }
-    const readAhead = await readAheadOf(data)
-    if (readAhead?.isLarge)
-      log.info({ reason: readAhead.advice }, `the read-ahead of ${readAhead.device} is large`)
-    const database = {
-      data,
-      level: await levelOptionsFor(config, log),
-      log,
-      signal: stopping.signal
-    }
-    await runWithDatabase(database, async (opened, files, onServing) =>
-      serve(await resolveAddresses(config), opened, files, parts, onServing)
-    )
-  } finally {
-    await lock.release()
-    await tracer?.close()
+  await using held = new AsyncDisposableStack()
+  held.defer(() => tracer?.close())
+  const lock = held.use(await lockDirectory(data))
+  const parts: ProcessParts = {
+    stopping,
+    settings,
+    supervisor,
+    processMetrics: createProcessMetrics(),
+    extraRoutes,
+    log,
+    auditLog: lines,
+    keys: await clusterKeys(config, log),
+    tls,
+    directoryMark: lock.mark,
+    usage: usageProbe(data),
+    tracer,
+    eventLoopDelayMs: watchEventLoop()
   }
+  const readAhead = await readAheadOf(data)
+  if (readAhead?.isLarge)
+    log.info({ reason: readAhead.advice }, `the read-ahead of ${readAhead.device} is large`)
+  const database = {
+    data,
+    level: await levelOptionsFor(config, log),
+    log,
+    signal: stopping.signal
+  }
+  await runWithDatabase(database, async (opened, files, onServing) =>
+    serve(await resolveAddresses(config), opened, files, parts, onServing)
+  )
 }
 
 /** Serves from one opened database. Resolves with null after a stop, or with the error for which it must be reopened. */

@@ -56,26 +56,22 @@ export async function cloneHost(flags: CloneFlags, given: Terminal): Promise<voi
   const empty = all.filter((process) => !hasDatabase(process))
   if (empty.length === 0) throw databaseExists(config.node)
   const twins = await lookUpTwins(empty, config, flags.from, terminal)
-  const locks: Awaited<ReturnType<typeof lockDirectory>>[] = []
-  try {
-    for (const process of empty) {
-      await claimDirectory(process.data, featureLevelMaxOf(config))
-      locks.push(await lockDirectory(process.data))
-      if (hasDatabase(process)) throw databaseExists(process)
-    }
-    const startedMs = performance.now()
-    const host = new HostCopy(config, terminal, flags.rate ?? Infinity)
-    const nodes = await host.run(empty, twins)
-    const seconds = (performance.now() - startedMs) / 1000
-    const lines = nodes.map(
-      ({ node, from, bytes }) => `${node} has ${showSize(bytes)} from ${from}.\n`
-    )
-    const text = `${lines.join('')}The clone took ${roughDuration(seconds)}. Start the node now. It fetches what has changed since.\n`
-    const { receivedBytes } = host
-    await terminal.out(flags.json ? showJson({ nodes, receivedBytes, seconds }) : text)
-  } finally {
-    for (const lock of locks) await lock.release()
+  await using locks = new AsyncDisposableStack()
+  for (const process of empty) {
+    await claimDirectory(process.data, featureLevelMaxOf(config))
+    locks.use(await lockDirectory(process.data))
+    if (hasDatabase(process)) throw databaseExists(process)
   }
+  const startedMs = performance.now()
+  const host = new HostCopy(config, terminal, flags.rate ?? Infinity)
+  const nodes = await host.run(empty, twins)
+  const seconds = (performance.now() - startedMs) / 1000
+  const lines = nodes.map(
+    ({ node, from, bytes }) => `${node} has ${showSize(bytes)} from ${from}.\n`
+  )
+  const text = `${lines.join('')}The clone took ${roughDuration(seconds)}. Start the node now. It fetches what has changed since.\n`
+  const { receivedBytes } = host
+  await terminal.out(flags.json ? showJson({ nodes, receivedBytes, seconds }) : text)
 }
 
 /** Adds the token and the certificates that the settings name, unless the environment names its own. */

@@ -10,14 +10,13 @@ const smallest = {
   maxOpenTables: 0
 }
 
-interface DirectoryLock {
+interface DirectoryLock extends AsyncDisposable {
   /** See `NodePorts.directoryMark`. */
   readonly mark: string
-  readonly release: () => Promise<void>
 }
 
 /**
- * Locks a data directory until `release` or the end of the process. Without the lock, a second process would mistake
+ * Locks a data directory until the lock is disposed or the process ends. Without the lock, a second process would mistake
  * the marker files of a running node for those of a crash, and remove them. Node.js has no file locks, so this opens an
  * empty LevelDB.
  *
@@ -30,9 +29,9 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
     const level = await openLock(path)
     // The inode and the birth time differ in a copy, but not when the disk is mounted elsewhere.
     const { ino, birthtimeNs } = await stat(path, { bigint: true })
-    return { mark: `${ino}:${birthtimeNs}`, release: () => level.close() }
+    return { mark: `${ino}:${birthtimeNs}`, [Symbol.asyncDispose]: () => level.close() }
   } catch (thrown) {
-    if (!isLocked(thrown)) return { mark: '', release: async () => {} }
+    if (!isLocked(thrown)) return { mark: '', [Symbol.asyncDispose]: async () => {} }
     throw new AnnealError(
       'internal',
       `the data directory ${directory} is in use by another process: stop that one, or give this node a directory of its own`,

@@ -13,8 +13,8 @@ test('a data directory is locked until it is released', async (t) => {
     assert.ok(error.message.includes(directory))
     return /in use by another process: stop that one/.test(error.message)
   })
-  await lock.release()
-  await (await lockDirectory(directory)).release()
+  await lock[Symbol.asyncDispose]()
+  await (await lockDirectory(directory))[Symbol.asyncDispose]()
 })
 
 test('a directory that cannot be locked raises no error here', async (t) => {
@@ -22,17 +22,17 @@ test('a directory that cannot be locked raises no error here', async (t) => {
   t.after(() => rm(directory, { recursive: true, force: true }))
   const file = join(directory, 'file')
   await writeFile(file, '')
-  await (await lockDirectory(file)).release()
+  await (await lockDirectory(file))[Symbol.asyncDispose]()
 })
 
 test('a lock with damaged files still locks, and keeps its mark', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-lock-'))
   t.after(() => rm(directory, { recursive: true, force: true }))
   const first = await lockDirectory(directory)
-  await first.release()
+  await first[Symbol.asyncDispose]()
   await writeFile(join(directory, 'lock', 'CURRENT'), 'noise')
   const second = await lockDirectory(directory)
   assert.equal(second.mark, first.mark)
   await assert.rejects(lockDirectory(directory), /in use/)
-  await second.release()
+  await second[Symbol.asyncDispose]()
 })
