@@ -103,8 +103,8 @@ test('a wrong command, subcommand or flag would be found', () => {
 })
 
 test('every flag that a message names belongs to a command', () => {
-  // The demo shows a command line of curl.
-  const flags = new Set([...allFlags(program), '--data-binary'])
+  // The demo shows a command line of curl, and the launcher one of npm.
+  const flags = new Set([...allFlags(program), '--data-binary', '--allow-git'])
   // These texts are for other programs: the shells, the browser and blockdev.
   const own = messages.filter(
     ({ file }) => !/^(cli\/completion|dashboard)\/|read-ahead\.ts$/.test(file)

@@ -77,6 +77,7 @@ describe('a read', () => {
       answered: 2,
       hinted: 0,
       isSloppy: false,
+      isMinority: false,
       versions
     })
     assert.deepEqual(nodes.read.stale(versions), ['a'])
@@ -184,6 +185,7 @@ describe('a read of a replica that has missed writes', () => {
       answered: 2,
       hinted: 0,
       isSloppy: false,
+      isMinority: false,
       versions
     })
   })
@@ -203,6 +205,7 @@ describe('a read of a replica that has missed writes', () => {
       answered: 2,
       hinted: 0,
       isSloppy: false,
+      isMinority: false,
       versions
     })
   })
