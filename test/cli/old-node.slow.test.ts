@@ -47,7 +47,7 @@ test('a program that cannot be loaded advises the step that suits its installati
   mkdirSync(join(folder, 'deploy'))
   writeFileSync(join(folder, 'deploy/refresh-bundle.js'), 'export function refreshBundle() {}')
   assert.equal(lastLine(), 'anneal: run `npm ci` in the checkout to install the dependencies')
-  assert.match(lastLine({ npm_config_global: 'true' }) ?? '', /global install.*`npm pack git\+URL`/)
+  assert.match(lastLine({ npm_config_global: 'true' }) ?? '', /global install.*`npm pack --allow-git=all git\+URL`/)
 })
 
 test('only the versions of Node.js that have been run are admitted', () => {
@@ -62,6 +62,6 @@ test('only the versions of Node.js that have been run are admitted', () => {
     assert.match(stderr, status === 0 ? /^$/ : /is needed/)
     return status === 0
   }
-  const versions = ['22.18.0', '24.21.0', '25.9.0', '26.0.0', '26.15.1', '27.0.0']
-  assert.deepEqual(versions.filter(isAdmitted), ['26.0.0', '26.15.1'])
+  const versions = ['22.18.0', '24.21.0', '25.9.0', '26.13.0', '26.14.0', '26.15.1', '27.0.0']
+  assert.deepEqual(versions.filter(isAdmitted), ['26.14.0', '26.15.1'])
 })

@@ -31,7 +31,7 @@ for (const shell of ['bash', 'zsh', 'fish'] as const) {
       '--partition',
       '--watch'
     ])
-    assert.deepEqual(candidates('anneal get users ada --r a'), ['all'])
+    assert.deepEqual(candidates('anneal get users ada --r a'), ['all', 'available'])
     assert.deepEqual(candidates('anneal completion z'), ['zsh'])
     assert.deepEqual(candidates('anneal help qua'), ['quarantine'])
     assert.deepEqual(candidates('anneal bench --distribution '), ['uniform', 'zipfian'])

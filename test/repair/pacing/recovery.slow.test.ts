@@ -21,13 +21,15 @@ test('a healthy busy cluster stays routine, although its sessions find leaves th
   await time.advance(20_000)
   const sinceMs = time.nowMs
   const writes: Promise<unknown>[] = []
-  for (let i = 0; i < 1500; i++) {
+  const comparedLeaves = () =>
+    sumOf(cluster.running, ({ repair }) => repair.service.totals.all.leavesCompared)
+  // Few sessions meet a write on its way, so the load goes on until one has.
+  for (let i = 0; i < 1500 || (comparedLeaves() === 0 && i < 15_000); i++) {
     writes.push(cluster.node(`n${1 + (i % 3)}`).data.put('b', `busy-${i}`, put))
     await time.advance(4)
   }
   await cluster.sim.settle(Promise.all(writes))
-  const sessions = cluster.running.map(({ repair }) => repair.service.totals.all)
-  assert.ok(sumOf(sessions, ({ leavesCompared }) => leavesCompared) > 0)
+  assert.ok(comparedLeaves() > 0)
   assert.deepEqual(recovering(cluster, sinceMs), [])
 })
 
