@@ -47,7 +47,10 @@ test('a program that cannot be loaded advises the step that suits its installati
   mkdirSync(join(folder, 'deploy'))
   writeFileSync(join(folder, 'deploy/refresh-bundle.js'), 'export function refreshBundle() {}')
   assert.equal(lastLine(), 'anneal: run `npm ci` in the checkout to install the dependencies')
-  assert.match(lastLine({ npm_config_global: 'true' }) ?? '', /global install.*`npm pack --allow-git=all git\+URL`/)
+  assert.match(
+    lastLine({ npm_config_global: 'true' }) ?? '',
+    /global install.*`npm pack --allow-git=all git\+URL`/
+  )
 })
 
 test('only the versions of Node.js that have been run are admitted', () => {

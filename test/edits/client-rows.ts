@@ -73,7 +73,9 @@ export function handlesEntrance(client: AnnealClient, python: PythonEdits): Entr
       ...`ready get getMany list page watch mirror ${internal}`
         .split(' ')
         .map((name) => `handle.${name}`),
-      ...'ready get get_many entries page watch mirror'.split(' ').map((name) => `py:handle.${name}`),
+      ...'ready get get_many entries page watch mirror'
+        .split(' ')
+        .map((name) => `py:handle.${name}`),
       'atomic.check, tx.get, tx.getMany, py:atomic.check, py:atomic.check_missing, py:tx.get, py:tx.get_many'
     ].join(', ')
   }
