@@ -14,7 +14,7 @@ export const valueFilesLevel = 5
 export const listingDigestsLevel = 5
 /** From this level on, a request or a bucket may have the quorum `available`. */
 export const availableQuorumLevel = 5
-/** From this level on, a transaction waits for its keys side by side, and its checks may pass its own locks. */
+/** From this level on, a transaction waits for its keys side by side, its checks may pass its own locks, and it may replace their values. */
 export const lockWaitsLevel = 5
 
 /** Says why a node cannot be in a cluster at `level`, and what to do; null if it can. */

@@ -31,6 +31,7 @@ import {
   lockCommand,
   lockOutcomeOf,
   noToken,
+  restageCommand,
   stageCommand,
   standingOf,
   timeOfLock
@@ -94,7 +95,13 @@ export class AtomicTransaction implements Disposable {
   async stage(place: number, next: Intent['next']): Promise<boolean> {
     const [part, token] = [this.#call.parts[place], this.#tokens[place]]
     assert(part !== undefined && token !== undefined, 'each key is locked')
-    return holds(await runStep(this.#host, this.#call, part.key, stageCommand(token, next)))
+    const run = (command: Command) => runStep(this.#host, this.#call, part.key, command)
+    // The anchor's value is stored with its commit, so no restore can part the two.
+    if (place === 0 || part.write === undefined) return holds(await run(stageCommand(token, next)))
+    const renewed = lockOutcomeOf(await run(restageCommand(token, next)), place)
+    if (typeof renewed !== 'bigint') return false
+    this.#tokens[place] = renewed
+    return true
   }
 
   /** Decides a transaction that holds all its locks. */

@@ -170,7 +170,8 @@ export class ComputedWrite {
     // A long wait for the anchor must not shorten a time to live.
     const isTimely = lagMs <= clockSkewMsMax || this.#isSlow
     if (this.#parts.every(isUnchanged) && isTimely) return await transaction.commit()
-    if (this.#isSlow) return conflict
+    // For 0.9.0 peers: they cannot give a lock a new token with its new value.
+    if (this.#isSlow || this.#context.cluster.featureLevel < lockWaitsLevel) return conflict
     const atMs = restsOnTime ? transaction.sinceMs : clock.now()
     const final = await this.#compute(await this.#read(true), atMs)
     if (final?.restsOnTime && !restsOnTime) return conflict

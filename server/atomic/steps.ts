@@ -105,6 +105,22 @@ const stage: ChangeFunction = {
   }
 }
 
+/**
+ * Like `stage`, for a lock that has a value already. It gets a new token, so that the earlier value is discarded (rule 9) if a
+ * restore brings it back beside the committed anchor. A repeat finds no such lock, and its transaction starts again.
+ */
+const restage: ChangeFunction = {
+  ...stage,
+  name: 'atomic restage',
+  apply(_current, argument, { intent: held, newToken }) {
+    const { token: earlier, next } = decodeIntent(argument)
+    const locked = intentOf(held, earlier)
+    if (locked === null) return { result: failureResult('conflict', 0) }
+    const token = newToken()
+    return { intent: encodeIntent({ ...locked, token, next }), result: tokenResult(token) }
+  }
+}
+
 /** Commits a pending transaction (rule 3). Its receipt is that of the whole call (rule 5). */
 const commit: ChangeFunction = {
   name: 'atomic commit',
@@ -173,6 +189,7 @@ export const atomicSteps: readonly ChangeFunction[] = [
   check,
   lock,
   stage,
+  restage,
   commit,
   fail,
   ask,
@@ -239,6 +256,11 @@ export function timeOfLock({ result }: CommandReply): number {
 export function stageCommand(token: bigint, next: Intent['next']): Command {
   const unused = { attempt: noBytes, anchor: noBytes, transaction: noToken, others: [] }
   return { change: stage, argument: encodeIntent({ ...unused, token, committed: null, next }) }
+}
+
+/** Only for a key after the anchor. `lockOutcomeOf` reads its reply. */
+export function restageCommand(token: bigint, next: Intent['next']): Command {
+  return { ...stageCommand(token, next), change: restage }
 }
 
 /** `tokens` are those of the other keys. */

@@ -316,14 +316,15 @@ class Life {
     return [key, attempt.generation, change]
   }
 
-  /** Gives a pending lock its new value. The answer has no token if the lock is gone. */
+  /** Gives a pending lock its new value, and a new token if it had a value and is no anchor. The answer has no token if the lock is gone. */
   #stage({ call, generation }: Attempt, key: Key, token: number | undefined): Command {
     const next = call.writes[key]
+    const isReplaced = key !== call.anchor && call.basis?.draft[key] !== undefined
     const change = (row: Row): Answer => {
       const { intent } = row
       if (intent === null || intent.token !== token || intent.committed) return {}
-      row.intent = { ...intent, next }
-      return { token }
+      row.intent = { ...intent, next, token: isReplaced ? ++this.#lastNumber : intent.token }
+      return { token: row.intent.token }
     }
     return [key, generation, change]
   }
@@ -376,15 +377,13 @@ class Life {
     for (const value of Object.values(call.writes)) this.#written.add(value)
   }
 
-  #judgeBasis({ reads, draft, watchedChanges, startedAt, countsFrom }: Basis): void {
+  #judgeBasis({ reads, watchedChanges, startedAt, countsFrom }: Basis): void {
     const agree = (some: Values, all: Values) =>
       keys.every((key) => (some[key] ?? all[key]) === all[key])
     this.#expect(agree(reads, this.#truth), 'a call has computed from the latest values')
     this.#expect(agree(watchedChanges, this.#changes), 'a watched key has not changed')
     const isTimely = Math.abs(countsFrom - startedAt) <= skewMax + this.#now - startedAt
     this.#expect(isTimely, 'an expiry counts from the time of its call')
-    // A restore may bring back a lock from before its stage, which tears the call in another way.
-    for (const value of Object.values(draft)) this.#written.add(value)
   }
 
   #ask({ call, generation }: Attempt, transaction: number, aborts: boolean): Command {
@@ -607,11 +606,13 @@ class Life {
   /** Stages the values that differ from those in the locks. Returns whether the transaction may commit. */
   *#stageAll(attempt: Attempt, tokens: Values): Process<boolean> {
     const { call } = attempt
-    const stages = keysOf(call)
-      .filter((key) => call.writes[key] !== call.basis?.draft[key])
-      .map((key) => this.#stage(attempt, key, tokens[key]))
-    if (stages.length > 0 && this.#has('commitWaitsForStages'))
-      return (yield stages).every(({ token }) => token !== undefined)
+    const changed = keysOf(call).filter((key) => call.writes[key] !== call.basis?.draft[key])
+    const stages = changed.map((key) => this.#stage(attempt, key, tokens[key]))
+    if (stages.length > 0 && this.#has('commitWaitsForStages')) {
+      const answers = yield stages
+      Object.assign(tokens, Object.fromEntries(changed.map((key, i) => [key, answers[i]?.token])))
+      return answers.every(({ token }) => token !== undefined)
+    }
     for (const stage of stages) this.#later(() => this.#run(stage))
     return true
   }

@@ -1,7 +1,10 @@
 /** Redis transactions that compete for their keys. All times are virtual. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { ByteReader } from '../../../core/bytes.ts'
 import { sum } from '../../../core/lists.ts'
+import { readToken, readTokens } from '../../../server/atomic/intent-codec.ts'
+import { lockOutcomeOf } from '../../../server/atomic/steps.ts'
 import { gatewayApiOf } from '../../../server/node/node-api.ts'
 import { redisApiOf } from '../../../server/node/redis-api.ts'
 import { ownRequest } from '../../../server/process/request-record.ts'
@@ -180,6 +183,33 @@ test('a transaction of deletes fetches no value, even if a key changes meanwhile
   )
   assert.deepEqual(left.map(numberIn), [0, 0])
 })
+
+for (const level of [4, 5]) {
+  test(`at level ${level}, no commit names a lock whose value was outdated, which a torn restore would apply`, async () => {
+    const { sim, one, multi, recordSteps } = await start(1, [`cluster.maxFeatureLevel=${level}`])
+    recordSteps(0, async (step) => step === 'lock a' && one(1, 'set', 'b', '100'))
+    const { commands } = sim.nodeAt(0).requests
+    const run = commands.run.bind(commands)
+    const [locked, committed] = [[], []]
+    commands.run = async (key, command, request) => {
+      const reply = await run(key, command, request)
+      const step = `${command.change.name} ${Buffer.from(key.key)}`
+      if (step === 'atomic lock b') locked.push(lockOutcomeOf(reply, 1))
+      if (step === 'atomic commit a') {
+        const reader = new ByteReader(command.argument)
+        readToken(reader)
+        committed.push(...readTokens(reader))
+      }
+      return reply
+    }
+    const increments = [...'ab'].map((key) => ['incr', key])
+    assert.deepEqual((await sim.settle(multi(0, increments))).map(numberIn), [1, 101])
+    assert.deepEqual([typeof locked[0], committed.length], ['bigint', 1])
+    assert.notEqual(committed[0], locked[0])
+    const [stored] = repliesOf((await sim.settle(one(2, 'get', 'b'))).result)
+    assert.equal(numberIn(String(stored)), 101)
+  })
+}
 
 test('the commands after a SET that fails see the earlier value', async () => {
   const { sim, multi } = await start(1)
