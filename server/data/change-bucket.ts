@@ -1,7 +1,7 @@
 import { AnnealError, notReady, withDetails } from '../../core/errors.ts'
 import { distinct } from '../../core/lists.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
-import { createSleeper } from '../../core/waiting.ts'
+import { deadlinesOf, tooLate, withTimeLimit } from '../../core/waiting.ts'
 import { names } from '../../core/wording.ts'
 import {
   isDecidingQuorum,
@@ -93,14 +93,14 @@ export async function ensureProperties(
   if (!hasThem()) return changeBucket(node, bucket, change)
   const call = new BucketCall(node, bucket)
   const changing = call.run(() => call.change(change))
-  const sleeper = createSleeper(node.timers)
-  const early = await Promise.race([changing, sleeper.sleep(majorityWaitMsMax)])
-    .catch((thrown: unknown) => {
-      const { code } = AnnealError.from(thrown)
-      if (code !== 'quorum_unavailable' && code !== 'overloaded') throw thrown
-    })
-    .finally(sleeper.close)
-  if (early || !hasThem()) return changing
+  try {
+    const early = await withTimeLimit(deadlinesOf(node.timers), majorityWaitMsMax, changing)
+    if (early !== tooLate) return early
+  } catch (thrown) {
+    const { code } = AnnealError.from(thrown)
+    if (code !== 'quorum_unavailable' && code !== 'overloaded') throw thrown
+  }
+  if (!hasThem()) return changing
   call.end()
   onMinority()
   return node.cluster.bucketRecord(bucket)

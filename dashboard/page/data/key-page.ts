@@ -1,9 +1,5 @@
-import { listCall } from '../../../client/data-calls.ts'
-import { HttpCaller } from '../../../client/http-caller.ts'
-import { listResultOf, type PageJson } from '../../../client/results.ts'
 import type { KeyDetails } from '../../../client/types.ts'
 import { nodeClient } from '../api/call-node.ts'
-import { clientOptions } from '../api/session.ts'
 
 const keysPerPage = 100
 
@@ -27,19 +23,18 @@ export async function fetchKeyPage(
   start: string,
   signal: AbortSignal
 ): Promise<ShownKeyPage> {
-  const caller = new HttpCaller(clientOptions())
+  const client = nodeClient()
   const keys: KeyDetails[] = []
   let isMinority = false
   let cursor: string | undefined
-  // The client's iterators hide the responses, and with them the mark of a minority.
+  // The client's iterators hide the pages, and with them the mark of an empty one.
   do {
     const limit = keysPerPage + 1 - keys.length
     const options = { prefix, start: start || undefined, limit, cursor, details: true, signal }
-    const request = listCall(bucket, options)
-    const json = await caller.json<PageJson & { minority?: boolean }>(request, 'details')
-    keys.push(...(listResultOf(json).details ?? []))
-    isMinority ||= json.minority === true
-    cursor = json.cursor ?? undefined
+    const page = await client.list(bucket, options)
+    keys.push(...(page.details ?? []))
+    isMinority ||= page.minority === true
+    cursor = page.cursor ?? undefined
   } while (cursor !== undefined && keys.length <= keysPerPage)
   const next = keys[keysPerPage]?.key ?? null
   return { start, keys: keys.slice(0, keysPerPage), next, isMinority }

@@ -4,12 +4,9 @@
  */
 
 import { AnnealClientError } from '../../../client/client-error.ts'
-import { putCall } from '../../../client/data-calls.ts'
 import { editOf } from '../../../client/edit.ts'
 import type { KeyStatus } from '../../../client/gen/admin-types.ts'
-import { HttpCaller } from '../../../client/http-caller.ts'
 import { segment } from '../../../client/requests.ts'
-import { writeResultOf } from '../../../client/results.ts'
 import type {
   BatchOperation,
   BatchResult,
@@ -18,7 +15,7 @@ import type {
   Sibling
 } from '../../../client/types.ts'
 import { callNode, nodeClient } from '../api/call-node.ts'
-import { clientOptions, nodeUrl } from '../api/session.ts'
+import { nodeUrl } from '../api/session.ts'
 
 export interface KeyAddress {
   readonly bucket: string
@@ -123,10 +120,8 @@ async function put(
   body: NewValue['body'],
   options: PutOptions
 ): Promise<Acknowledgement> {
-  const answer = await new HttpCaller(clientOptions()).call(putCall(bucket, key, body, options))
-  // This throws if the response is not that of a node, such as the login page of a proxy.
-  writeResultOf(answer)
-  return { isMinority: answer.headers.get('x-minority') === 'true' }
+  const { minority = false } = await nodeClient().put(bucket, key, body, options)
+  return { isMinority: minority }
 }
 
 /** A batch can address every key, also one that a URL cannot. An absent key and a failed condition are no errors. */
