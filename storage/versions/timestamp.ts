@@ -20,7 +20,7 @@ export function nextTimestamp(nowMs: number, latestMs: number): number {
 }
 
 export function logicalPartOf(timeMs: number): number {
-  return (timeMs % 1) * stepsPerMs
+  return (timeMs - Math.floor(timeMs)) * stepsPerMs
 }
 
 /** The time that clients see. A node whose clock was ahead may have put the timestamp into the future. */
