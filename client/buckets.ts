@@ -130,10 +130,6 @@ export interface PatchedDocument<T> extends Marked {
   readonly expires: string | null
 }
 
-/** An application's function of the type `Promise<void>` may return a patch, so the result counts as `void` too. */
-// biome-ignore lint/suspicious/noConfusingVoidType: `undefined` would leave no value of this type.
-type PatchResultOf<T> = PatchedDocument<T> & void
-
 export interface WriteOptions extends CallOptions {
   /** Seconds until the value expires; 0 means never. */
   readonly ttlSeconds?: number | undefined
@@ -680,7 +676,7 @@ export class CrdtBucket<T> extends Bucket<T, Entry<T>> {
     key: string,
     ops: readonly PatchOf<T>[],
     options: WriteOptions & Quorums<'w'> = {}
-  ): Promise<PatchResultOf<T>> {
+  ): Promise<PatchedDocument<T>> {
     checkOptions(options, ...writeOptions, 'context')
     checkArgument('the operations', ops, kinds.array)
     checkKeys([key])
@@ -696,12 +692,7 @@ export class CrdtBucket<T> extends Bucket<T, Entry<T>> {
     const document =
       written.document &&
       (await this.codec.decode(key, JSON.stringify(written.document)).catch(() => null))
-    const result: PatchedDocument<T> = {
-      document,
-      expires: written.expires,
-      ...markOf(written.minority)
-    }
-    return result as PatchResultOf<T>
+    return { document, expires: written.expires, ...markOf(written.minority) }
   }
 
   protected entryOf(found: Found): Promise<Entry<T>> {

@@ -61,10 +61,6 @@ export async function patches(client: AnnealClient, item: string): Promise<void>
   await client.crdtBucket('untyped').patch('k', [{ op: 'increment', path: item }])
 }
 
-export function patchWithoutResult(client: AnnealClient): Promise<void> {
-  return client.crdtBucket<Profile>('profiles').patch('k', [])
-}
-
 export async function patchWithResult(client: AnnealClient): Promise<number | undefined> {
   const profiles = client.crdtBucket<Profile>('profiles', { r: 'available', w: 'available' })
   const { document, minority } = await profiles.patch('k', [])
