@@ -10,7 +10,7 @@ import { rootToken } from '../harness/root-token.ts'
 import { runAnneal } from '../harness/run-anneal.ts'
 import { ServerProcess } from '../harness/server-process.ts'
 
-/** Has one archive for each release, with `data/`, `backup/`, `encrypted-backup/`, `backup.key` and `token`. See also cluster-fixture.ts. */
+/** Has one archive for each release, with `data/`, `backup/`, `encrypted-backup/`, `backup.key` and `token`. See also cluster-fixture.ts and value-files-fixture.ts. */
 export const fixtures = join(import.meta.dirname, 'testdata')
 
 const largeValue = 'A large value is stored apart from its row. '.repeat(7000)

@@ -9,6 +9,7 @@ import { type TestContext, test } from 'node:test'
 import type { AnnealClient } from '../../../client/index.ts'
 import { assertCluster, clusterIn } from './cluster-fixture.ts'
 import { assertContent, clientOf, fixtures, nodeIn, runBackup, valuesOf } from './fixture.ts'
+import { assertValueFiles } from './value-files-fixture.ts'
 
 /** Unpacks some parts of a fixture, and starts a node beside them. */
 async function startWith(t: TestContext, archive: string, ...parts: string[]) {
@@ -48,7 +49,21 @@ for (const archive of await readdir(fixtures)) {
     await assertWritable(clientOf(node))
   })
 
-  if (String(execFileSync('tar', ['-tzf', join(fixtures, archive)])).includes('./cluster/')) {
+  const paths = String(execFileSync('tar', ['-tzf', join(fixtures, archive)]))
+  if (paths.includes('./value-files/')) {
+    test(`a node opens the dead records and the interrupted move in ${archive}`, async (t) => {
+      const folder = await mkdtemp(join(tmpdir(), 'anneal-fixture-'))
+      execFileSync('tar', ['-xzmf', join(fixtures, archive), '-C', folder, './value-files'])
+      const node = await nodeIn(join(folder, 'value-files'))
+      t.after(async () => {
+        await node.end('SIGKILL')
+        await rm(folder, { recursive: true })
+      })
+      await assertValueFiles(node)
+    })
+  }
+
+  if (paths.includes('./cluster/')) {
     test(`three nodes open the hints, the locks and the record of a restore in ${archive}`, async (t) => {
       const folder = await mkdtemp(join(tmpdir(), 'anneal-fixture-'))
       execFileSync('tar', ['-xzmf', join(fixtures, archive), '-C', folder])

@@ -7,12 +7,13 @@ import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { cp, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { cp, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { version } from '../../../deploy/release/manifest.ts'
 import { clusterIn, writeCluster } from './cluster-fixture.ts'
 import { assertContent, clientOf, fixtures, nodeIn, runBackup, writeContent } from './fixture.ts'
+import { writeValueFiles } from './value-files-fixture.ts'
 
 const archive = join(fixtures, `${version}.tar.gz`)
 assert.ok(!existsSync(archive), `${archive} exists, and the fixture of a release must not change`)
@@ -21,7 +22,10 @@ const folder = await mkdtemp(join(tmpdir(), 'anneal-fixture-'))
 const saved = join(folder, 'saved')
 const node = await nodeIn(folder)
 const cluster = await clusterIn(saved)
+await mkdir(join(saved, 'value-files'), { recursive: true })
+const mover = await nodeIn(join(saved, 'value-files'))
 try {
+  await writeValueFiles(mover)
   await writeCluster(cluster, saved)
   await rm(join(saved, 'first'), { recursive: true })
 
@@ -46,6 +50,6 @@ try {
   execFileSync('tar', ['-czf', archive, '--exclude=LOG*', '--numeric-owner', '-C', saved, '.'])
   console.log(`saved ${archive}`)
 } finally {
-  await Promise.all([node.end('SIGKILL'), cluster.killAll()])
+  await Promise.all([node.end('SIGKILL'), mover.end('SIGKILL'), cluster.killAll()])
   await rm(folder, { recursive: true })
 }
