@@ -131,6 +131,9 @@ export class HttpListener {
       this.#served.set(ready, connection)
       // This event is the documented way to pass a connection to an HTTP server.
       this.#server.emit('connection', ready)
+      // Node.js pauses its parser behind a large write, and TLS would still feed it the next record, which fails the request.
+      // With a listener, the records pass through the stream, where they can wait.
+      if (ready !== socket) ready.on('data', () => {})
     }
     if (this.#tls === null) return serve(socket)
     const plainReply = closingResponse({ code: 'bad_request', message: httpsOnly })

@@ -41,7 +41,9 @@ export function refuseOverdueRequest(socket: Socket): void {
 }
 
 function refuseSomeOverdue(): void {
-  for (const socket of overdueSockets.splice(0, refusalsPerTick)) refuse(socket.resume(), timedOut)
+  // Node.js throws if a stream feeds a parser that it has paused.
+  for (const socket of overdueSockets.splice(0, refusalsPerTick))
+    refuse(socket.removeAllListeners('data').resume(), timedOut)
   if (overdueSockets.length > 0) setImmediate(refuseSomeOverdue)
 }
 
