@@ -1,5 +1,6 @@
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
+import { TLSSocket } from 'node:tls'
 import { problemOf, problemType, type RequestFailure } from '../problem.ts'
 import { connectionOf } from './http-connection.ts'
 
@@ -41,9 +42,9 @@ export function refuseOverdueRequest(socket: Socket): void {
 }
 
 function refuseSomeOverdue(): void {
-  // Node.js throws if a stream feeds a parser that it has paused.
+  // A TLS stream buffers what still arrives. If it resumed, it could feed a parser that Node.js has paused, which throws.
   for (const socket of overdueSockets.splice(0, refusalsPerTick))
-    refuse(socket.removeAllListeners('data').resume(), timedOut)
+    refuse(socket instanceof TLSSocket ? socket : socket.resume(), timedOut)
   if (overdueSockets.length > 0) setImmediate(refuseSomeOverdue)
 }
 
