@@ -217,7 +217,8 @@ function* membershipFindings(
 /** Warns if the members run different releases. */
 function versionFindings({ members }: ClusterView): Finding[] {
   const releases = new Set(answeredOf(members).map(({ facts }) => facts.release))
-  const text = `the members run mixed versions: ${[...releases].sort().join(', ')}`
+  const inOrder = [...releases].sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+  const text = `the members run mixed versions: ${inOrder.join(', ')}`
   const advice = 'finish the upgrade. A cluster should run mixed versions only briefly'
   return releases.size > 1 ? [finding('warning', 'versions', text, advice)] : []
 }

@@ -130,11 +130,12 @@ async function assertCommandsWork(program: string, node: ServerProcess): Promise
   await run(program, node, 'put', 'lww', 'command', node.id)
   assert.equal(await run(program, node, 'get', 'lww', 'command'), node.id)
   assert.match(await run(program, node, 'status', '--all'), /n1.*n2.*n3/s)
+  const releases = [lastRelease.name, version]
+  // For 0.9.0 peers: they sort the releases as text.
+  if (node.program !== newProgram) releases.sort()
   // Until a release is made, the present code has the number of the last one.
   const versions =
-    version === lastRelease.name
-      ? 'feature level'
-      : `mixed versions: ${lastRelease.name}, ${version}`
+    version === lastRelease.name ? 'feature level' : `mixed versions: ${releases.join(', ')}`
   assert.match(await run(program, node, 'doctor', '--all'), RegExp(versions))
   await run(program, node, 'repair', 'status')
 }
