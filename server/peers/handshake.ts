@@ -4,6 +4,7 @@ import { ByteWriter, equalBytes, noBytes, ownBytes } from '../../core/bytes.ts'
 import { checkInput, DecodeError, tryDecode } from '../../core/errors.ts'
 import { featureLevelProblem, latestFeatureLevel } from '../../core/feature-level.ts'
 import { messageBytesMax } from '../../core/limits.ts'
+import { compareReleases } from '../../core/order.ts'
 import type { Channel, Clock, Connection, RandomSource } from '../../core/ports.ts'
 import {
   acceptedKeys,
@@ -286,7 +287,7 @@ function refuseMismatch(
   const lower = peer.featureLevelMax < self.featureLevelMax ? peer : self
   const problem = featureLevelProblem(`node ${lower.nodeId}`, lower.featureLevelMax, level)
   if (problem !== null) return refuse('feature_level', problem)
-  if (peer.release.localeCompare(oldestPeerRelease, 'en', { numeric: true }) < 0) {
+  if (compareReleases(peer.release, oldestPeerRelease) < 0) {
     const problem = `node ${peer.nodeId} runs release ${peer.release}, which cannot share a cluster with node ${self.nodeId}`
     const advice =
       'upgrade all nodes to each release in turn. Or stop all nodes, and start them with the newest release'

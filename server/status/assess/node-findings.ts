@@ -1,4 +1,5 @@
 import { distinct, idsOf } from '../../../core/lists.ts'
+import { compareReleases } from '../../../core/order.ts'
 import { redisRefusals, refusalReasons } from '../../../core/redis-refusals.ts'
 import { adviceIfDown, amount, names, namesThat, showSize } from '../../../core/wording.ts'
 import { partitionShortages } from '../../../ring/groups.ts'
@@ -217,7 +218,7 @@ function* membershipFindings(
 /** Warns if the members run different releases. */
 function versionFindings({ members }: ClusterView): Finding[] {
   const releases = new Set(answeredOf(members).map(({ facts }) => facts.release))
-  const inOrder = [...releases].sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+  const inOrder = [...releases].sort(compareReleases)
   const text = `the members run mixed versions: ${inOrder.join(', ')}`
   const advice = 'finish the upgrade. A cluster should run mixed versions only briefly'
   return releases.size > 1 ? [finding('warning', 'versions', text, advice)] : []
