@@ -187,25 +187,29 @@ describe('repair under high foreground latency', () => {
     }
   }
 
+  /** Starts a full repair, and reads its report in the same pause. A pause is short, but each minute has one. */
+  async function startInOnePause(node: ServerProcess) {
+    // `anneal_repair_pace` says "paused" from the start, because background repair is off.
+    const isPaused = async () =>
+      /^anneal_repair_rate_bytes_per_second 0$/m.test(
+        await (await fetch(`${node.url}/metrics`)).text()
+      )
+    const resumptions = () => node.log.filter(({ msg }) => msg === 'repair is slowed').length
+    for (;;) {
+      await node.until('has paused its repair', isPaused, 90)
+      const before = resumptions()
+      const report = await runOf(node, await startRepair(node, { mode: 'full' }))
+      if ((await isPaused()) && resumptions() === before) return report
+      await ended(node, report.id)
+    }
+  }
+
   it('pauses routine work with a reason, and resumes when the load ends', async () => {
     const node = cluster.node(3)
     await write(node, keys, 'equal')
-    const id = await besideClients(node, async () => {
-      await node.until(
-        'has paused its repair',
-        async () => {
-          const metrics = await (await fetch(`${node.url}/metrics`)).text()
-          // `anneal_repair_pace` says "paused" from the start, because background repair is off.
-          return /^anneal_repair_rate_bytes_per_second 0$/m.test(metrics)
-        },
-        30
-      )
-      const id = await startRepair(node, { mode: 'full' })
-      const { state, reason } = await runOf(node, id)
-      assert.equal(state, 'running')
-      assert.match(reason ?? '', /paused: .*(foreground p99|event loop).* is above 1 ms/)
-      return id
-    })
+    const { id, state, reason } = await besideClients(node, () => startInOnePause(node))
+    assert.equal(state, 'running')
+    assert.match(reason ?? '', /paused: .*(foreground p99|event loop).* is above 1 ms/)
     const run = await ended(node, id)
     assert.equal(run.state, 'done', run.reason ?? '')
   })
