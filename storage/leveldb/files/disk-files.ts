@@ -67,7 +67,10 @@ export class DiskFiles implements Files {
   }
 
   async create(number: number): Promise<NewFile> {
-    await mkdir(join(this.#database, valuesFolder), { recursive: true })
+    // A recursive call would bring back a part of a data directory that was removed, and no node could start on that.
+    await mkdir(join(this.#database, valuesFolder)).catch((thrown: unknown) => {
+      if (codeOf(thrown) !== 'EEXIST') throw thrown
+    })
     const path = valueFilePath(this.#database, number)
     const handle = await open(path, 'wx')
     let synced = Promise.resolve()
