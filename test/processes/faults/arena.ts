@@ -107,8 +107,10 @@ export class Arena {
     for (let attempt = 1; ; attempt++) {
       if (await this.#isWhole()) break
       const ended = this.cluster.nodes.filter(({ isRunning }) => !isRunning)
-      if (ended.length === 0 || attempt === attemptsMax)
-        throw new Error('the judgement found no end')
+      if (ended.length === 0 || attempt === attemptsMax) {
+        const logs = ended.map((node) => node.lastLines())
+        throw new Error(['the judgement found no end', ...logs].join('\n'))
+      }
       for (const node of ended) await replace(node)
     }
     for (const node of this.cluster.nodes) {

@@ -97,6 +97,11 @@ export class Oracle {
       ...content,
       context: known?.token
     })
+    if (answer.status === 412) {
+      for (const violation of history.refuse(record, performance.now()))
+        this.findings.surprise(`${history.name}: ${node.id} ${violation}`)
+      return { kind: 'failed', status: answer.status }
+    }
     if (answer.status !== 204) return this.#failed(node, history, answer)
     const replicas = replicasOf(answer)
     history.acknowledge(record, { atMs: performance.now(), replicas, copies: replicas })

@@ -118,6 +118,19 @@ export class KeyHistory {
     this.note(atMs, `${record.node}: ${record.id} failed, ${code}`)
   }
 
+  /**
+   * Forgets a delete that was refused because of a later value, so that it excuses no loss. Returns the violations: only
+   * last-write-wins refuses so, and only if the client has missed a put.
+   */
+  refuse(record: WriteRecord, atMs: number): string[] {
+    this.#writes.delete(record.id)
+    this.note(atMs, `${record.node}: ${record.id} was refused`)
+    const isMissed = ({ id, kind }: WriteRecord) => kind === 'put' && !record.seen.has(id)
+    const mayRefuse = this.#mode === 'lww' && record.kind === 'delete' && !record.takesAll
+    if (mayRefuse && this.#writes.values().some(isMissed)) return []
+    return [`refused ${record.kind} ${record.id} without a reason`]
+  }
+
   givenUpMs(id: WriteId): number | null {
     return this.#writes.get(id)?.givenUpMs ?? null
   }
