@@ -114,6 +114,11 @@ export function codeOf(thrown: unknown): string {
   return thrown instanceof Error && 'code' in thrown ? String(thrown.code) : ''
 }
 
+/** Rethrows the failure to create a file or a directory, unless it exists already. */
+export function unlessPresent(thrown: unknown): void {
+  if (codeOf(thrown) !== 'EEXIST') throw thrown
+}
+
 const decodeErrorCharactersMax = 500
 
 /**

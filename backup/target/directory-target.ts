@@ -12,7 +12,14 @@ import {
   writeFile
 } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { AnnealError, checkInput, codeOf, DecodeError, messageOf } from '../../core/errors.ts'
+import {
+  AnnealError,
+  checkInput,
+  codeOf,
+  DecodeError,
+  messageOf,
+  unlessPresent
+} from '../../core/errors.ts'
 import { forEachAtOnce } from '../../core/waiting.ts'
 import {
   backupFailed,
@@ -190,10 +197,6 @@ async function syncDirectory(directory: string): Promise<void> {
   } finally {
     await handle.close()
   }
-}
-
-function unlessPresent(thrown: unknown): void {
-  if (codeOf(thrown) !== 'EEXIST') throw thrown
 }
 
 /** Resolves with null if the file does not exist. */

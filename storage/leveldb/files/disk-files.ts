@@ -4,7 +4,7 @@ import { promisify } from 'node:util'
 import { constants, zstdCompress, zstdDecompress, zstdDecompressSync } from 'node:zlib'
 import { LRUCache } from 'lru-cache'
 import { noBytes, totalLength } from '../../../core/bytes.ts'
-import { codeOf } from '../../../core/errors.ts'
+import { codeOf, unlessPresent } from '../../../core/errors.ts'
 import { kibi, mebi } from '../../../core/limits.ts'
 import { type Files, type NewFile, valueFileName } from '../../values/files.ts'
 import { type LevelOptions, valueFilesMin } from '../level-options.ts'
@@ -68,9 +68,7 @@ export class DiskFiles implements Files {
 
   async create(number: number): Promise<NewFile> {
     // A recursive call would bring back a part of a data directory that was removed, and no node could start on that.
-    await mkdir(join(this.#database, valuesFolder)).catch((thrown: unknown) => {
-      if (codeOf(thrown) !== 'EEXIST') throw thrown
-    })
+    await mkdir(join(this.#database, valuesFolder)).catch(unlessPresent)
     const path = valueFilePath(this.#database, number)
     const handle = await open(path, 'wx')
     let synced = Promise.resolve()
